@@ -65,27 +65,54 @@ func TestTSIsTheSameAtAllEdges(t *testing.T) {
 				t.Errorf("%s differs", name)
 			}
 		}
-		video, audio := a.tsFrames(playlist)[media.Video], a.tsFrames(playlist)[media.Audio]
-		if c.members != nil {
-			audio = a.tsFrames(a.file(between(index, `URI="`, `"`)))[media.Audio]
+		a.checkTS(playlist, 50)
+	})
+}
+
+// checkTS checks that the segments of a media playlist have some video, and gapless audio from its start to its end.
+func (e *simEdge) checkTS(playlist string, minFrames int) {
+	t, all := e.c.t, e.tsFrames(playlist)
+	t.Helper()
+	video, audio := all[media.Video], all[media.Audio]
+	if len(video) < minFrames || len(audio) == 0 {
+		t.Fatalf("%d video and %d audio frames in\n%s", len(video), len(audio), playlist)
+	}
+	for i, f := range audio[1:] {
+		if step := f.PTS - audio[i].PTS; (step - 20*time.Millisecond).Abs() > 5*time.Millisecond {
+			t.Errorf("audio frame %d of %d follows after %v in\n%s", i+1, len(audio), step, playlist)
 		}
-		if len(video) < 50 || len(audio) < 250 {
-			t.Errorf("%d video and %d audio frames in\n%s", len(video), len(audio), playlist)
+	}
+	atStart, atEnd := audio[0].PTS-video[0].PTS, audio[len(audio)-1].PTS-video[len(video)-1].PTS
+	if max(atStart.Abs(), atEnd.Abs()) > 2*frameInterval {
+		t.Errorf("the audio starts %v and ends %v after the video of\n%s", atStart, atEnd, playlist)
+	}
+}
+
+func TestTSOfThePast(t *testing.T) {
+	forStreamAndLadder(t, func(_ *testing.T, c *simCluster) {
+		c.timeshift, c.target = "/cam=1h", "rtsp://camera/"
+		e := c.add("a")
+		time.Sleep(20 * time.Second)
+		for start := range int64(2) {
+			e.checkTS(e.pastPlaylist(fmt.Sprintf("ts.m3u8?utc=%d&duration=6", c.began.Unix()+7+start)), 55)
+		}
+		for range 4 { // the newest video may be recorded before its audio
+			time.Sleep(500 * time.Millisecond)
+			e.checkTS(e.pastPlaylist("rewind.ts.m3u8"), 100)
 		}
 	})
 }
 
-func TestTSOfThePast(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newTimeshiftCluster(t)
-		e := c.add("a")
-		time.Sleep(20 * time.Second)
-		for _, name := range []string{"rewind.ts.m3u8", fmt.Sprintf("ts.m3u8?utc=%d&duration=6", c.began.Unix()+7)} {
-			playlist := e.pastPlaylist(name)
-			if got := e.tsFrames(playlist); len(got[media.Video]) < 55 || len(got[media.Audio]) < 275 {
-				t.Errorf("%d video and %d audio frames in\n%s", len(got[media.Video]), len(got[media.Audio]), playlist)
-			}
-		}
+func TestTSKeepsItsAudioThroughAHandover(t *testing.T) {
+	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
+		c.timeshift, c.target = "/cam=1h", "rtsp://camera/"
+		a := c.add("a")
+		time.Sleep(10 * time.Second)
+		b := c.add("b")
+		name := playlistURIs(b.file("ts.m3u8"))[0]
+		time.Sleep(5500 * time.Millisecond)
+		a.shutDown()
+		b.checkTS(b.file(name), 80)
 	})
 }
 

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
@@ -60,8 +61,9 @@ func (g *segment) describeFurther(t mp4.ProgramTrack) manifest.Track {
 //
 // With video it never has EXT-X-INDEPENDENT-SEGMENTS, since the next GOP may outgrow the target duration.
 func multivariant(all []*Muxer, name string) ([]byte, error) {
+	name, isTS := hlsts.PlaylistSource(name, "")
 	var p manifest.Multivariant
-	var failed []manifest.Variant
+	var working, failed []variant
 	for _, m := range all {
 		s := m.current.Load()
 		if s.segments == nil {
@@ -72,15 +74,31 @@ func multivariant(all []*Muxer, name string) ([]byte, error) {
 		switch {
 		case m.name == AudioMember:
 		case s.open().isGap || s.lastComplete().isGap:
-			failed = append(failed, v)
+			failed = append(failed, variant{v, m, s})
 		default:
-			p.Variants = append(p.Variants, v)
+			working = append(working, variant{v, m, s})
 		}
 	}
-	if p.Variants == nil {
-		p.Variants = failed
+	if working == nil {
+		working = failed
 	}
-	return p.AppendHLS(nil), nil
+	for _, v := range working {
+		p.Variants = append(p.Variants, v.Variant)
+	}
+	if !isTS {
+		return p.AppendHLS(nil), nil
+	}
+	join := func(i int, audio *manifest.Track) string {
+		return working[i].muxer.joinedURI(working[i].snapshot, audio)
+	}
+	return hlsts.Index(&p, join, all[0].opt.Warn)
+}
+
+// A variant is an entry of a multivariant playlist, with what it describes.
+type variant struct {
+	manifest.Variant
+	muxer    *Muxer
+	snapshot *playlistSnapshot
 }
 
 // describe returns the muxer's entries in a multivariant playlist, with the newest codecs and captions.

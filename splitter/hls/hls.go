@@ -56,6 +56,8 @@ type Options struct {
 	ShortStart bool
 	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
 	IsRecorded bool
+	// Warn, if not nil, gets a message when a playlist leaves out a track.
+	Warn func(string)
 }
 
 func (o *Options) part() time.Duration { return cmp.Or(o.Part, 300*time.Millisecond) }

@@ -207,16 +207,24 @@ func (l *Ladder) Get(ctx context.Context, name string, query url.Values) (*Respo
 	if err != nil {
 		return nil, err
 	}
-	r, _, isPlaylist := parsePlaylistName(name)
-	for _, m := range all {
-		if isPlaylist && m.name == string(r) || strings.HasPrefix(name, Prefix+m.id) {
-			return m.Get(ctx, name, query)
-		}
-	}
-	if isPlaylist && r != muxed && all[0].name == AudioMember {
-		return all[0].Get(ctx, name, query)
+	if m := memberWith(all, name); m != nil {
+		return m.Get(ctx, name, query)
 	}
 	return nil, ErrNotFound
+}
+
+// memberWith returns the muxer that has a file, or nil.
+func memberWith(all []*Muxer, name string) *Muxer {
+	k, isPlaylist := parsePlaylistName(name)
+	for _, m := range all {
+		if _, isOwn := m.ownKey(k); isPlaylist && isOwn || strings.HasPrefix(name, Prefix+m.id) {
+			return m
+		}
+	}
+	if isPlaylist && k.rendition != muxed && len(all) > 0 {
+		return all[0].audioMember()
+	}
+	return nil
 }
 
 // Seal is Muxer.Seal. It returns a muxer that stands for the ladder in WriteTo, or nil if there has been no playlist.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/mp4"
 )
@@ -31,6 +32,7 @@ type playlistSnapshot struct {
 	splices    []splice
 	ended      bool          // the muxer is closed or sealed
 	next       chan struct{} // closed when a newer state is published
+	isPaused   bool          // see Pause
 	hidesOpen  bool          // see forFirstLoad
 }
 
@@ -58,7 +60,7 @@ func (m *Muxer) publish() {
 	old := m.current.Load()
 	s := &playlistSnapshot{
 		segments: slices.Clone(m.segments), listed: m.listed, low: &playlistCache{}, plain: old.plain,
-		cues: m.cues, splices: m.splices.Listed, ended: m.isSealed, next: make(chan struct{}),
+		cues: m.cues, splices: m.splices.Listed, ended: m.isSealed, isPaused: m.isPaused, next: make(chan struct{}),
 	}
 	if old.segments == nil || old.open().number != s.open().number {
 		s.plain = &playlistCache{}
@@ -73,42 +75,53 @@ type playlistCache struct {
 	texts []renderedPlaylist
 }
 
-type renderedPlaylist struct {
+// A playlistKey identifies a media playlist of a muxer.
+type playlistKey struct {
 	rendition
+	isLow   bool // with parts
+	isTS    bool // with MPEG-TS segments
+	isFinal bool // see FinalPlaylist
+}
+
+type renderedPlaylist struct {
+	playlistKey
 	text []byte
 }
 
-// playlist returns a rendition's media playlist, with parts if low is set, or nil if no listed segment has it.
-func (m *Muxer) playlist(s *playlistSnapshot, r rendition, low bool) []byte {
+// playlist returns a media playlist, or nil if no listed segment has its rendition.
+func (m *Muxer) playlist(s *playlistSnapshot, k playlistKey) []byte {
 	c := s.plain
-	if low {
+	if k.isLow {
 		c = s.low
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.texts {
-		if p.rendition == r {
+		if p.playlistKey == k {
 			return p.text
 		}
 	}
 	listed := s.segments[len(s.segments)-1-s.listed:]
-	first := slices.IndexFunc(listed[:s.listed], func(g segment) bool { return g.has(r) })
+	first := slices.IndexFunc(listed[:s.listed], func(g segment) bool { return g.has(k.rendition) })
 	if first < 0 {
 		return nil
 	}
-	text := m.renderPlaylist(s, listed[first:], r, low)
-	c.texts = append(c.texts, renderedPlaylist{r, text})
+	for k.isJoined() && first < s.listed-1 && m.precedesAudio(&listed[first]) {
+		first++
+	}
+	text := m.renderPlaylist(s, listed[first:], k)
+	c.texts = append(c.texts, renderedPlaylist{k, text})
 	return text
 }
 
 // renderPlaylist returns the playlist of some segments. The first has the rendition, and the last is open.
-func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r rendition, low bool) []byte {
-	first, open := &listed[0], s.open()
+func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, k playlistKey) []byte {
+	r, first, open := k.rendition, &listed[0], s.open()
 	init := first.initOf(r)
-	low = low && !isPacked(init)
+	low := k.isLow && !isPacked(init)
 	p := manifest.MediaPlaylist{
 		TargetDuration: m.TargetDuration(), MediaSequence: first.number, DiscontinuitySequence: &first.discontinuities,
-		Init: m.initName(first, r, init), Segments: make([]manifest.Segment, 0, len(listed)),
+		Init: m.initName(first, r, init), Segments: make([]manifest.Segment, 0, len(listed)), IsEnded: k.isFinal,
 	}
 	for _, splice := range m.listedSplices(s) {
 		p.Splices = append(p.Splices, splice.Splice)
@@ -117,7 +130,7 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r renditio
 	if low {
 		p.PartTarget, p.PartHoldBack, p.Reports = m.continuity.Part+margin, m.partHoldBack(open), m.reports(s, r)
 	}
-	if low && !s.hidesOpen {
+	if low && !s.hidesOpen && !k.isFinal {
 		p.PreloadHint = m.fileName(r, "part", s.partCount(), extension(init))
 	}
 	if !low || s.hidesOpen || len(open.parts) == 0 {
@@ -146,6 +159,9 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, r renditio
 		}
 		p.Segments, size = append(p.Segments, entry), size+(110+len(m.opt.Query))*(1+len(entry.Parts))
 	}
+	if k.isTS {
+		hlsts.ConvertPlaylist(&p)
+	}
 	return p.AppendHLS(make([]byte, 0, size))
 }
 
@@ -157,7 +173,7 @@ func (m *Muxer) describeSegment(g, previous *segment, r rendition, init *mp4.Ini
 		URI: m.fileName(r, "seg", g.number, extension(init)), Duration: g.duration, Date: g.date.Add(start),
 		IsDiscontinuity: g.discontinuities != previous.discontinuities, IsGap: g.isGap || !hasMedia,
 	}
-	if g.initNumber != previous.initNumber {
+	if g.initNumber != previous.initNumber || r.isJoined() && g != previous {
 		entry.Init = m.initName(g, r, init)
 	}
 	return entry
@@ -217,6 +233,9 @@ func (m *Muxer) initName(g *segment, r rendition, init *mp4.InitSegment) string 
 	if init == nil || isPacked(init) {
 		return ""
 	}
+	if r.isJoined() {
+		return m.fileName(r, "init", g.number, ".mp4")
+	}
 	return m.fileName(r, "init", int64(g.initNumber), ".mp4")
 }
 
@@ -235,13 +254,25 @@ func (m *Muxer) playlistURI(name string, r rendition) string {
 	return name + m.query()
 }
 
-// parsePlaylistName is the inverse of playlistURI for the names of LowLatencyPlaylist and StandardPlaylist.
-func parsePlaylistName(name string) (r rendition, low, ok bool) {
+// parsePlaylistName is the inverse of playlistURI for the names of LowLatencyPlaylist and StandardPlaylist, also with
+// MPEG-TS segments. In a ladder, the rendition may still start with the name of a muxer; see ownKey.
+func parsePlaylistName(name string) (k playlistKey, ok bool) {
+	name, k.isTS = hlsts.PlaylistSource(name, "")
 	rest, hasPrefix := strings.CutPrefix(name, Prefix)
 	rest, hasExtension := strings.CutSuffix(rest, playlistExtension)
 	kind, key, _ := strings.Cut(rest, "_")
+	k.rendition, k.isLow = rendition(key), kind == "low" && !k.isTS
 	isKnown := kind == "low" || kind == "plain"
-	return rendition(key), kind == "low", hasPrefix && hasExtension && isKnown
+	return k, hasPrefix && hasExtension && isKnown
+}
+
+// ownKey removes the muxer's name from the rendition of k, and reports whether that had it.
+func (m *Muxer) ownKey(k playlistKey) (playlistKey, bool) {
+	name, rest, _ := strings.Cut(string(k.rendition), "_")
+	if name == m.name {
+		k.rendition = rendition(rest)
+	}
+	return k, name == m.name
 }
 
 func (m *Muxer) query() string {

@@ -36,7 +36,10 @@ func (g *segment) track(r rendition) (*mp4.ProgramTrack, int) {
 }
 
 func (g *segment) has(r rendition) bool {
-	return r == muxed || r == videoOnly && g.init.HasVideo() || g.program.Track(string(r)) >= 0
+	if r == videoOnly || r.isJoined() {
+		return g.init.HasVideo()
+	}
+	return r == muxed || g.program.Track(string(r)) >= 0
 }
 
 // initOf returns the init segment of a rendition that g has. It is nil for subtitles.
@@ -47,10 +50,11 @@ func (g *segment) initOf(r rendition) *mp4.InitSegment {
 	return g.init
 }
 
-// audioOf returns the samples that a part has of an audio track of the program.
+// audioOf returns the samples that a part has of an audio track of the program, or for -1 of the muxed audio.
 func (g *segment) audioOf(p *partialSegment, track int) (run mp4.TrackRun) {
 	switch {
-	case g.program.Tracks[track].IsMuxed && !p.filler:
+	case p.filler:
+	case track < 0, g.program.Tracks[track].IsMuxed:
 		runs := g.init.SplitTracks(p.bytes)
 		return runs[len(runs)-1]
 	case track < len(p.audio):

@@ -54,13 +54,13 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	if err != nil {
 		return nil, err
 	}
-	if r, low, ok := parsePlaylistName(name); ok {
-		if r == rendition(m.name) {
-			r = muxed
-		}
-		return m.getPlaylist(ctx, s, r, low, query)
+	if k, ok := parsePlaylistName(name); ok {
+		return m.getPlaylist(ctx, s, k, query)
 	}
 	r, kind, number := m.parseFileName(name)
+	if r.isJoined() {
+		return m.joinedFile(ctx, s, r, kind, number)
+	}
 	if kind == "part" && number == s.partCount() { // the preload hint
 		if s, err = m.wait(ctx, m.blockTimeout(),
 			func(s *playlistSnapshot) bool { return s.partCount() > number }); err != nil {
@@ -75,6 +75,24 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 		return a, nil
 	}
 	return nil, ErrNotFound
+}
+
+// FinalPlaylist returns a media playlist of a sealed muxer, or of its ladder, for a stream that will not go on. It has
+// EXT-X-ENDLIST, and no preload hint (rfc8216bis §4.4.5.3).
+func (m *Muxer) FinalPlaylist(ctx context.Context, name string) (*Response, error) {
+	if m.ladder != nil {
+		m = memberWith(m.ladder.Members(), name)
+	}
+	k, ok := parsePlaylistName(name)
+	if !ok || m == nil {
+		return nil, ErrNotFound
+	}
+	s, err := m.waitReady(ctx)
+	if err != nil {
+		return nil, err
+	}
+	k.isFinal = true
+	return m.getPlaylist(ctx, s, k, nil)
 }
 
 // parseFileName splits the name of one of this muxer's files. kind is "" for any other name.
@@ -93,21 +111,25 @@ func (m *Muxer) parseFileName(name string) (r rendition, kind string, number int
 }
 
 func (m *Muxer) getPlaylist(
-	ctx context.Context, s *playlistSnapshot, r rendition, low bool, query url.Values,
+	ctx context.Context, s *playlistSnapshot, k playlistKey, query url.Values,
 ) (_ *Response, err error) {
+	k, _ = m.ownKey(k)
+	if k.isLow && k.isJoined() {
+		return nil, ErrNotFound
+	}
 	a := &Response{Type: manifest.PlaylistType}
 	segment, partIndex := query.Get("_HLS_msn"), query.Get("_HLS_part")
-	if low && (segment != "" || partIndex != "") {
+	if k.isLow && (segment != "" || partIndex != "") {
 		if s, err = m.blockingReload(ctx, s, segment, partIndex); err != nil {
 			return nil, err
 		}
 		if len(s.open().parts) > 0 { // or else video.js repeats the URL, and must not get the same playlist
 			a.Keeps = 2 * m.blockTimeout()
 		}
-	} else if low {
-		s = m.forFirstLoad(s, r)
+	} else if k.isLow {
+		s = m.forFirstLoad(s, k.rendition)
 	}
-	text := m.playlist(s, r, low)
+	text := m.playlist(s, k)
 	if text == nil {
 		return nil, ErrNotFound
 	}

@@ -164,12 +164,7 @@ func replaceAudio(f *mp4.Fragment, audio []media.Frame) {
 	var b mp4.FragmentBuilder
 	tracks := map[media.Kind][]media.Frame{media.Video: framesOf(f.Head, media.Video, f.Bytes), media.Audio: audio}
 	for i, c := range f.Head.Configs() {
-		for j, x := range tracks[c.Kind] {
-			if j == 0 {
-				b.StartTrack(i+1, c.Ticks(x.DTS))
-			}
-			b.Add(x.Data, int(c.Ticks(x.Duration)), int(c.Ticks(x.PTS)-c.Ticks(x.DTS)), x.IsKey)
-		}
+		addTrack(&b, i+1, c, tracks[c.Kind])
 	}
 	f.Bytes = b.Fragment(0)
 	if !f.Head.HasVideo() {
@@ -178,6 +173,15 @@ func replaceAudio(f *mp4.Fragment, audio []media.Frame) {
 			skipped = audio[0].DTS - f.Begins
 		}
 		f.Begins, f.PTS, f.Lasts = f.Begins+skipped, f.PTS+skipped, f.Lasts-skipped
+	}
+}
+
+func addTrack(b *mp4.FragmentBuilder, id int, c *mp4.TrackConfig, frames []media.Frame) {
+	for i, x := range frames {
+		if i == 0 {
+			b.StartTrack(id, c.Ticks(x.DTS))
+		}
+		b.Add(x.Data, int(c.Ticks(x.Duration)), int(c.Ticks(x.PTS)-c.Ticks(x.DTS)), x.IsKey)
 	}
 }
 

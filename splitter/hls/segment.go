@@ -30,6 +30,8 @@ type segment struct {
 	derived         *segmentFormatCache
 }
 
+func (g *segment) end() time.Duration { return g.start + g.duration }
+
 // media returns the segment's fragments, in one buffer per part.
 func (g *segment) media() [][]byte {
 	pieces := make([][]byte, 0, len(g.parts))
@@ -228,7 +230,7 @@ func (m *Muxer) slideWindow() {
 		}
 		length += complete[len(complete)-1-m.listed].duration
 	}
-	retained := min(len(complete), m.listed+extraRetained)
+	retained := min(len(complete), max(m.listed+extraRetained, m.countJoined(complete)))
 	if n := m.countFitting(complete); n < retained {
 		retained, m.listed = n, min(m.listed, n, max(n-extraRetained, minWindowSegments))
 	}

@@ -20,15 +20,15 @@ func OfferFor(query string, isTS bool) *Offer {
 	return &Offer{choice == live.AudioAAC, isTS}
 }
 
-// Originals returns the tracks to convert. Players are taken to decode Opus and the given codecs. o may be nil.
+// Originals returns the tracks to convert. Players are taken to decode the given codecs, and Opus except in
+// MPEG-TS. o may be nil.
 func (o *Offer) Originals(tracks []media.Track, playable ...media.Codec) []media.Track {
 	if o == nil {
 		return nil
 	}
-	plays := media.Is(append(playable, media.Opus)...)
+	if !o.IsTS {
+		playable = append(playable, media.Opus)
+	}
+	plays := media.Is(playable...)
 	return media.Unplayable(tracks, func(t *media.Track) bool { return t.IsAAC() || !o.IsAACOnly && plays(t) })
 }
-
-// KeepsMuxed reports whether a single original stays in the segments of the video. Many devices that need ts.m3u8
-// ignore audio renditions. o may be nil.
-func (o *Offer) KeepsMuxed() bool { return o != nil && o.IsTS && !o.IsAACOnly }

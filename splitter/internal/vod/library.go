@@ -268,36 +268,22 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 // respond generates the response for the file called name in an asset's directory, such as a playlist or a segment.
 func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
 	ctx := req.Context()
+	name, isTS := hlsts.PlaylistSource(name, indexName)
 	switch name {
 	case "":
 		return l.playerPage(ctx, e)
 	case indexName:
-		return l.indexPlaylist(req, e)
+		return l.indexPlaylist(req, e, isTS)
 	case manifestName:
 		return l.manifest(ctx, e, req.URL.Query())
 	case nvodName:
-		return l.nvodPlaylist(ctx, e, req.URL.RawQuery)
-	}
-	if source, ok := hlsts.PlaylistSource(name, indexName); ok {
-		return l.tsPlaylist(req, e, source)
+		return l.nvodPlaylist(ctx, e, req.URL.RawQuery, isTS)
 	}
 	if segment, ok := hlsts.ParseSegment(name); ok {
 		return l.tsSegment(req, e, segment)
 	}
-	usual, track := cutVideoOnly(name)
-	if channel, variant, ok := parseChannelPlaylistName(usual); ok {
-		return l.channelPlaylist(ctx, e, channel, variant, track)
-	}
-	if variant, ok := parseVariantName(usual, ".m3u8"); ok {
-		o, x, err := l.openInLadder(ctx, e, variant)
-		if err != nil {
-			return nil, err
-		}
-		seg := segmentName{variant: variant, version: o.asset.Version, track: track, hasEvents: o.asset.HasEvents()}
-		return mediaPlaylist(o.asset, x, seg), nil
-	}
-	if variant, key, ok := parseRenditionPlaylistName(name); ok {
-		return l.renditionPlaylist(ctx, e, variant, key)
+	if path.Ext(name) == ".m3u8" {
+		return l.mediaPlaylistResponse(ctx, e, name, isTS)
 	}
 	return l.mediaResponse(req, e, name)
 }

@@ -99,7 +99,9 @@ func (c nvodChannelSet) pickChannel(policy string, to time.Duration, now time.Ti
 }
 
 // nvodPlaylist returns the multivariant playlist of the channel closest to the query parameter t.
-func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query string) (*generatedHTTPResponse, error) {
+func (l *Library) nvodPlaylist(
+	ctx context.Context, e *catalogEntry, query string, isTS bool,
+) (*generatedHTTPResponse, error) {
 	all, _, err := l.openVariants(ctx, e)
 	if err != nil {
 		return nil, err
@@ -115,13 +117,13 @@ func (l *Library) nvodPlaylist(ctx context.Context, e *catalogEntry, query strin
 	closest := newCarousel(all[0].Asset, e.stagger).pickChannel(l.join, time.Duration(seconds*float64(time.Second)),
 		time.Now())
 	name := func(variant int) string { return channelPlaylistName(closest, variant) }
-	return multivariantPlaylist(program{variants: all}, name), nil
+	return l.multivariantPlaylist(e, program{variants: all}, name, isTS), nil
 }
 
 // channelPlaylist returns the media playlist of one variant of a near-VOD channel.
 func (l *Library) channelPlaylist(
 	ctx context.Context, e *catalogEntry, channel, variant, track int,
-) (*generatedHTTPResponse, error) {
+) (*manifest.MediaPlaylist, error) {
 	o, _, err := l.open(ctx, e, variant, true)
 	if err != nil {
 		return nil, err
@@ -130,9 +132,7 @@ func (l *Library) channelPlaylist(
 	if int64(channel) >= c.count {
 		return nil, errNoSegment
 	}
-	res := playlistResponse(manifest.PlaylistType, c.playlist(channel, variant, track, time.Now()))
-	res.maxAge = time.Second
-	return res, nil
+	return c.playlist(channel, variant, track, time.Now()), nil
 }
 
 // maxChannelSegments bounds a channel's playlist, for assets whose segments are far shorter than the target duration.
@@ -140,7 +140,7 @@ const maxChannelSegments = 4096
 
 // playlist returns a channel's live media playlist. It extends three target durations into the future, because players
 // start that far before the end (RFC 8216 §6.3.3).
-func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) []byte {
+func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) *manifest.MediaPlaylist {
 	const pastSegments = 4
 	count, begins := int64(len(c.Segments)), c.Segments[0].Begins
 	last := c.Loop - c.Segments[count-1].Begins + begins
@@ -164,5 +164,5 @@ func (c nvodChannelSet) playlist(channel, variant, track int, now time.Time) []b
 		entry := manifest.Segment{URI: name.String(), Duration: s.Lasts, Date: now.Add(startsIn)}
 		p.Segments = append(p.Segments, entry)
 	}
-	return p.AppendHLS(nil)
+	return &p
 }

@@ -78,7 +78,7 @@ func TestChannelPlaylistIsContinuous(t *testing.T) {
 	newest, dates := 0, map[int]time.Time{}
 	duration := map[int]time.Duration{}
 	for range 100 {
-		text := string(c.playlist(0, 0, asset.AllTracks, now))
+		text := string(c.playlist(0, 0, asset.AllTracks, now).AppendHLS(nil))
 		_, rest, _ := strings.Cut(text, "MEDIA-SEQUENCE:")
 		number, _ := strconv.Atoi(rest[:strings.IndexByte(rest, '\n')])
 		all := datedSegment.FindAllStringSubmatch(text, -1)

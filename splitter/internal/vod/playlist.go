@@ -7,7 +7,6 @@ import (
 	"hash/fnv"
 	"math"
 	"net/http"
-	"path"
 	"slices"
 	"strings"
 	"time"
@@ -15,7 +14,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/segmentaudio"
@@ -121,19 +119,20 @@ func moreInformative(before, now error) error {
 	return before
 }
 
-// indexPlaylist returns index.m3u8.
-func (l *Library) indexPlaylist(req *http.Request, e *catalogEntry) (*generatedHTTPResponse, error) {
-	_, isTS := hlsts.PlaylistSource(path.Base(req.URL.Path), indexName)
+// indexPlaylist returns index.m3u8, or ts.m3u8.
+func (l *Library) indexPlaylist(req *http.Request, e *catalogEntry, isTS bool) (*generatedHTTPResponse, error) {
 	p, err := l.openProgram(req.Context(), e, segmentaudio.OfferFor(req.URL.RawQuery, isTS))
 	if err != nil {
 		return nil, err
 	}
-	return multivariantPlaylist(p, playlistName), nil
+	return l.multivariantPlaylist(e, p, playlistName, isTS), nil
 }
 
 // multivariantPlaylist returns an HLS multivariant playlist. name gives the URI of each media playlist.
-func multivariantPlaylist(of program, name func(variant int) string) *generatedHTTPResponse {
-	p := manifest.Multivariant{IsIndependent: true, KeepsMuxed: of.keepsMuxed}
+func (l *Library) multivariantPlaylist(
+	e *catalogEntry, of program, name func(variant int) string, isTS bool,
+) *generatedHTTPResponse {
+	p := manifest.Multivariant{IsIndependent: true}
 	for _, v := range of.variants {
 		p.Variants = append(p.Variants, v.describe(name(v.number)))
 		p.IsIndependent = p.IsIndependent && v.Keyed
@@ -144,6 +143,9 @@ func multivariantPlaylist(of program, name func(variant int) string) *generatedH
 			t.URI = renditionPlaylistName(r.of.number, r.key)
 			p.Renditions = append(p.Renditions, t)
 		}
+	}
+	if isTS {
+		return l.tsIndex(e, of, &p)
 	}
 	res := playlistResponse(manifest.PlaylistType, p.AppendHLS(nil))
 	res.maxAge = of.maxAge
@@ -188,8 +190,47 @@ func targetDuration(longest time.Duration) time.Duration {
 	return max(1, time.Duration(math.Round(longest.Seconds()+0.001))) * time.Second
 }
 
+// mediaPlaylistResponse returns the media playlist called name, with MPEG-TS segments if isTS is set.
+func (l *Library) mediaPlaylistResponse(
+	ctx context.Context, e *catalogEntry, name string, isTS bool,
+) (*generatedHTTPResponse, error) {
+	find := l.findPlaylist
+	if isTS {
+		find = l.tsPlaylist
+	}
+	p, err := find(ctx, e, name)
+	if err != nil {
+		return nil, err
+	}
+	res := playlistResponse(manifest.PlaylistType, p.AppendHLS(make([]byte, 0, 200+64*len(p.Segments))))
+	if !p.IsVOD { // a near-VOD channel
+		res.maxAge = time.Second
+	}
+	return res, nil
+}
+
+// findPlaylist returns the model of the media playlist called name.
+func (l *Library) findPlaylist(ctx context.Context, e *catalogEntry, name string) (*manifest.MediaPlaylist, error) {
+	usual, track := cutVideoOnly(name)
+	if channel, variant, ok := parseChannelPlaylistName(usual); ok {
+		return l.channelPlaylist(ctx, e, channel, variant, track)
+	}
+	if variant, ok := parseVariantName(usual, ".m3u8"); ok {
+		o, x, err := l.openInLadder(ctx, e, variant)
+		if err != nil {
+			return nil, err
+		}
+		seg := segmentName{variant: variant, version: o.asset.Version, track: track, hasEvents: o.asset.HasEvents()}
+		return mediaPlaylist(o.asset, x, seg), nil
+	}
+	if variant, key, ok := parseRenditionPlaylistName(name); ok {
+		return l.renditionPlaylist(ctx, e, variant, key)
+	}
+	return nil, errNoAsset // an unrelated file with a similar name
+}
+
 // mediaPlaylist returns the on-demand HLS media playlist of the segments that are called name, but for their number.
-func mediaPlaylist(a *asset.Asset, in *ladder, name segmentName) *generatedHTTPResponse {
+func mediaPlaylist(a *asset.Asset, in *ladder, name segmentName) *manifest.MediaPlaylist {
 	p := manifest.MediaPlaylist{
 		TargetDuration: targetDuration(in.longest), IsVOD: true, Start: a.LeadIn, Splices: a.Splices,
 		Segments: make([]manifest.Segment, len(a.Segments)),
@@ -205,15 +246,14 @@ func mediaPlaylist(a *asset.Asset, in *ladder, name segmentName) *generatedHTTPR
 			p.Segments[n].Date = a.DateOf(s.Begins)
 		}
 	}
-	return playlistResponse(manifest.PlaylistType, p.AppendHLS(make([]byte, 0, 200+64*len(a.Segments))))
+	return &p
 }
 
-// mediaResponse returns the init segment or media segment with the given name.
-func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
-	ctx := req.Context()
+// openSegment parses the name of a segment or init segment, and opens the version of the asset that it belongs to.
+func (l *Library) openSegment(ctx context.Context, e *catalogEntry, name string) (*parsedAsset, segmentName, error) {
 	seg, ok := parseSegmentName(name)
 	if !ok {
-		return nil, errNoAsset // an unrelated file with a similar name
+		return nil, seg, errNoAsset // an unrelated file with a similar name
 	}
 	o, _, err := l.open(ctx, e, seg.variant, false)
 	if err == nil && o.asset.Version != seg.version && e.folder != "" {
@@ -228,13 +268,23 @@ func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string)
 		}
 	}
 	if err != nil {
+		return nil, seg, err
+	}
+	if o.asset.Version != seg.version ||
+		seg.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(seg.loop, time.Now()) {
+		return nil, seg, errNoSegment
+	}
+	return o, seg, nil
+}
+
+// mediaResponse returns the init segment or media segment with the given name.
+func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+	ctx := req.Context()
+	o, seg, err := l.openSegment(ctx, e, name)
+	if err != nil {
 		return nil, err
 	}
 	from := l.fileOf(o)
-	if o.asset.Version != seg.version ||
-		seg.loop > 0 && !newCarousel(o.asset, e.stagger).isCurrentLoop(seg.loop, time.Now()) {
-		return nil, errNoSegment
-	}
 	res := &generatedHTTPResponse{
 		status: 200, contentType: "video/mp4", maxAge: segmentTTL, etag: strings.TrimPrefix(name, namePrefix),
 	}

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/internal/segmentaudio"
@@ -72,7 +73,6 @@ type program struct {
 	variants         []variant
 	audio, subtitles []rendition
 	maxAge           time.Duration // how long the list may be cached
-	keepsMuxed       bool          // see manifest.Multivariant
 }
 
 // openProgram opens the variants of an entry. The renditions come from the first variant that has audio.
@@ -100,7 +100,6 @@ func (l *Library) openProgram(ctx context.Context, e *catalogEntry, offer *segme
 			p.subtitles = append(p.subtitles, r)
 		}
 	}
-	isMuxed := p.audio != nil && !p.hasAudioRenditions()
 	unplayable := checkPlayable(v.Asset)
 	derived, maxAge, err := l.offerDerived(e, v, p.audio, offer)
 	if err != nil && (offer.IsAACOnly || unplayable != nil) {
@@ -108,9 +107,6 @@ func (l *Library) openProgram(ctx context.Context, e *catalogEntry, offer *segme
 	}
 	if derived == nil && unplayable != nil {
 		return p, unplayable
-	}
-	if isMuxed && derived != nil && offer.KeepsMuxed() {
-		p.audio, p.keepsMuxed = nil, true
 	}
 	p.audio, p.maxAge = append(p.audio, derived...), min(p.maxAge, maxAge)
 	return p, nil
@@ -147,7 +143,7 @@ func (l *Library) findRendition(
 // renditionPlaylist returns the HLS media playlist of a rendition.
 func (l *Library) renditionPlaylist(
 	ctx context.Context, e *catalogEntry, number int, key string,
-) (*generatedHTTPResponse, error) {
+) (*manifest.MediaPlaylist, error) {
 	o, x, err := l.openInLadder(ctx, e, number)
 	if err != nil {
 		return nil, err

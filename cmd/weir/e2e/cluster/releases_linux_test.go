@@ -73,6 +73,7 @@ func TestMixedCluster(t *testing.T) { harness.ForEachRelease(t, runMixedCluster)
 func runMixedCluster(t *testing.T, older string) {
 	edges := newMixedCluster(t, []string{older, harness.Binary(t)})
 	checkOnePull(t, edges)
+	checkTSSegments(t, edges[1])
 	checkOneFill(t, edges)
 	checkPurgesPropagate(t, edges)
 	checkBansPropagate(t, edges)
@@ -215,6 +216,21 @@ func checkOnePull(t testing.TB, edges []*mixedEdge) {
 	}
 	if len(first) == 0 || len(second) == 0 {
 		t.Errorf("one edge has pulled %v, the other %v: want some of each", first, second)
+	}
+}
+
+// checkTSSegments checks that the current edge serves ts.m3u8, whichever edge packages the stream.
+func checkTSSegments(t testing.TB, e *mixedEdge) {
+	t.Helper()
+	for i := range mixedPaths {
+		dir := fmt.Sprintf("/live/%d/", i)
+		lastFile := func(playlist string) string {
+			lines := strings.Fields(playlist)
+			return e.get(dir + lines[len(lines)-1])
+		}
+		if ts := lastFile(lastFile(e.get(dir + "ts.m3u8"))); !strings.HasPrefix(ts, "\x47\x40\x00") {
+			t.Errorf("%s has the segment %.40q, want MPEG-TS", dir, ts)
+		}
 	}
 }
 

@@ -67,7 +67,8 @@ func awaitText(t *testing.T, url, status, text string) {
 
 func TestAudioIsConverted(t *testing.T) {
 	t.Parallel()
-	e := harness.StartFleet(t, 1, "-publish=/in/", "-abr=/abr=/in/ladder,/in/other", "-admission.shed-cpu=0").Edges[0]
+	e := harness.StartFleet(t, 1, "-publish=/in/", "-abr=/abr=/in/ladder,/in/other",
+		"-abr=/tv=/in/ts-ladder,/in/other", "-admission.shed-cpu=0").Edges[0]
 	for _, c := range []struct{ name, encoder, url string }{
 		{"mp3", "libmp3lame -ar 44100", "/in/mp3/manifest.mpd"},
 		{"opus", "libopus -ac 2", "/in/opus/plain.m3u8?audio=aac"},
@@ -75,6 +76,7 @@ func TestAudioIsConverted(t *testing.T) {
 		{"g722", "g722 -ar 16000", "/in/g722.flv"},
 		{"g726", "g726le -ar 8000 -b:a 32k", "/in/g726/live.mp4"},
 		{"pcm", "pcm_s16be -ar 44100 -ac 2", "/in/pcm.ts?audio=aac"},
+		{"ts-ladder", "libopus -ac 2", "/tv/ts.m3u8"},
 		{"ladder", "g726 -ar 8000 -b:a 40k", "/abr/plain.m3u8"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

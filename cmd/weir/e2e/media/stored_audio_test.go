@@ -43,6 +43,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			harness.RunFFmpeg(t, dir, strings.Fields(toneFilm+"-t 13 -c:a "+audio+" "+name)...)
 			checkTone(t, checkDerivedAudio(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "index.m3u8"))
+			checkTone(t, audioInVariant(t, "http://"+n.Front.HTTPAddr().String()+"/vod/"+name+"/", "ts.m3u8"))
 		})
 	}
 }
@@ -90,6 +91,7 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.audio-conversions=-1", "-timeshift.dir", t.TempDir(),
 		"-source", "/tv="+tuner.URL+"/tv.ts#timeshift=1h")
 	checkTone(t, checkDerivedPast(t, "http://"+n.Front.HTTPAddr().String()+"/tv/"))
+	checkTone(t, audioInVariant(t, "http://"+n.Front.HTTPAddr().String()+"/tv/", "rewind.ts.m3u8"))
 }
 
 func TestThePastOfRawAudioIsConverted(t *testing.T) {
@@ -145,6 +147,16 @@ func checkDerivedAudio(t *testing.T, dir, name string) (pcm []byte) {
 		t.Fail()
 	}
 	return filterMP4(t, whole, "-ac 1 -f s16le -")
+}
+
+// audioInVariant returns the AAC that a device plays if it ignores EXT-X-MEDIA.
+func audioInVariant(t *testing.T, dir, name string) (pcm []byte) {
+	const uri = `\n([^#].*)`
+	var ts []byte
+	for _, segment := range submatches(uri, bodyAt(t, dir+submatches(uri, bodyAt(t, dir+name))[0])) {
+		ts = append(ts, bodyAt(t, dir+segment)...)
+	}
+	return ffmpegOutput(t, ts, "-c:a aac -i - -ac 1 -f s16le - -map 0:v -f null -")
 }
 
 // checkTone fits a sine wave to each 10 ms. A gap or an overlap changes its phase, and a click leaves a residue.

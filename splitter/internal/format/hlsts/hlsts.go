@@ -1,6 +1,6 @@
 // Package hlsts presents Weir's HLS with MPEG-TS segments, for devices that cannot play fragmented MP4. It converts
-// finished playlists and segments, and so serves live streams, VOD and time-shift alike. It keeps no state: the name of
-// a file says what it is made of, and its bytes depend on nothing else.
+// the models of playlists, and finished segments, and so serves live streams, VOD and time-shift alike. It keeps no
+// state: the name of a file says what it is made of, and its bytes depend on nothing else.
 //
 //	ts.m3u8                  from the multivariant playlist without low latency
 //	NAME.ts.m3u8             from NAME.m3u8
@@ -10,6 +10,7 @@
 package hlsts
 
 import (
+	"bytes"
 	"cmp"
 	"fmt"
 	"math"
@@ -47,7 +48,7 @@ func PlaylistSource(name, index string) (source string, ok bool) {
 
 // A Segment names the files that an MPEG-TS segment is made of.
 type Segment struct {
-	init, media string
+	Init, Media string
 	counter     byte // see mpegts.MuxSegment
 }
 
@@ -81,35 +82,60 @@ func ParseSegment(name string) (s Segment, ok bool) {
 	return Segment{prefix + init + ".mp4", prefix + "_" + m[3] + ".m4s", byte(counter)}, true
 }
 
-// Convert returns the segment. It passes on the errors of read, which gets the media segment last.
-func (s Segment) Convert(read func(name string) ([]byte, error)) ([]byte, error) {
-	init, err := read(s.init)
+// A ReadFunc returns an init segment or a media segment.
+type ReadFunc func(name string) ([]byte, error)
+
+// Convert returns the segment, with any audio as a further track. It passes on the errors of read, which gets the media
+// segment last.
+func (s Segment) Convert(read ReadFunc, audio []Audio) ([]byte, error) {
+	init, err := read(s.Init)
 	if err != nil {
 		return nil, err
 	}
-	fragments, err := read(s.media)
+	fragments, err := read(s.Media)
 	if err != nil {
 		return nil, err
 	}
-	ts, err := remux(init, fragments, s.counter)
+	ts, err := remux(init, fragments, audio, s.counter)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: "cannot convert to MPEG-TS: " + err.Error()}
 	}
 	return ts, nil
 }
 
-func remux(init, fragments []byte, counter byte) ([]byte, error) {
+func demux(init, fragments []byte) (tracks []media.Track, all []media.Frame, err error) {
 	movie, err := bmff.ReadInit(init)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	all, err := movie.Frames(fragments)
+	for _, t := range movie.Tracks {
+		tracks = append(tracks, t.Track)
+	}
+	all, err = movie.Frames(fragments)
+	return tracks, all, err
+}
+
+func remux(init, fragments []byte, audio []Audio, counter byte) ([]byte, error) {
+	tracks, all, err := demux(init, fragments)
 	if err != nil {
 		return nil, err
 	}
-	tracks := make([]media.Track, len(movie.Tracks))
-	for i, t := range movie.Tracks {
-		tracks[i] = t.Track
+	own := len(tracks)
+	for _, a := range audio {
+		if !bytes.Equal(a.Init, audio[0].Init) { // a segment has one PMT
+			break
+		}
+		further, some, err := demux(a.Init, a.Fragments)
+		if err != nil {
+			return nil, err
+		}
+		tracks = append(tracks[:own], further...)
+		for _, f := range a.Share.Trim(some) {
+			f.Track += own
+			all = append(all, f)
+		}
+	}
+	for i := range tracks {
 		tracks[i].ID = i
 		prepareFrames(&tracks[i], all)
 	}

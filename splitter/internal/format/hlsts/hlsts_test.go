@@ -1,7 +1,6 @@
 package hlsts
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 	"time"
@@ -10,38 +9,47 @@ import (
 	"weir/splitter/internal/format/media"
 )
 
-func TestVariants(t *testing.T) {
-	f := func(video string, audio []string, want, omitted string) {
+func TestConvertLegacy(t *testing.T) {
+	const audio = `#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="a",NAME="English",LANGUAGE="en",DEFAULT=YES,URI=`
+	const variant, target = "\n#EXT-X-STREAM-INF:BANDWIDTH=9,CODECS=", "#EXT-X-TARGETDURATION:2\n"
+	f := func(source, want string) {
 		t.Helper()
-		source := "#EXTM3U\n"
-		const entry = variantTag + "BANDWIDTH=1,CODECS=%q,RESOLUTION=16x16%s\nv.m3u8?a=b\n"
-		for _, c := range audio {
-			source += fmt.Sprintf("#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID=%q,URI=%q\n", strings.ToLower(c), c+".m3u8")
-		}
-		for _, c := range audio {
-			source += fmt.Sprintf(entry, video+","+c, fmt.Sprintf(",AUDIO=%q", strings.ToLower(c)))
-		}
-		text, warning, err := Playlist(fmt.Appendf([]byte(source), entry, video, ""))
-		if err != nil {
-			warning = err.Error()
-		}
-		var got string
-		for line := range strings.Lines(string(text)) {
-			if line[0] == '#' {
-				line = attribute(line, "URI") + attribute(line, "CODECS") + " " + attribute(line, ",AUDIO")
-			}
-			got += " " + line
-		}
-		if strings.Join(strings.Fields(got), " ") != want || !strings.Contains(warning, omitted) {
-			t.Errorf("want %s without %q, got %q and\n%s", want, omitted, warning, text)
+		if got, err := ConvertLegacy([]byte("#EXTM3U\n" + source)); string(got) != "#EXTM3U\n"+want {
+			t.Errorf("got %v and\n%s\nwant\n%s", err, got, want)
 		}
 	}
-	f("avc1.1,mp4a.40.2", nil, "avc1.1,mp4a.40.2 v.ts.m3u8?a=b", "")
-	f("avc1.1,fLaC", nil, "avc1.1 v.ts.m3u8?a=b", "fLaC")
-	f("avc1.1", []string{"fLaC"}, "avc1.1 v.ts.m3u8?a=b", "fLaC")
-	f("avc1.1", []string{"mp4a.6B"}, "mp4a.6B.ts.m3u8 avc1.1,mp4a.40.34 mp4a.6b v.ts.m3u8?a=b", "")
-	f("hvc1.1", []string{"mp4a.A9,ac-3", "ac-3"}, "ac-3.ts.m3u8 hvc1.1,ac-3 ac-3 v.ts.m3u8?a=b", "mp4a.A9")
-	f("av01.0,Opus", nil, "", "")
+	f(audio+`"a.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.m3u8"+variant+`"avc1"`+"\nv.m3u8\n",
+		audio+`"a.ts.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.ts.m3u8\n")
+	f(audio+`"a.m3u8"`+variant+`"avc1,fLaC",AUDIO="a"`+"\nv.m3u8\n", variant[1:]+`"avc1"`+"\nv.ts.m3u8\n")
+	const numbers = target + "#EXT-X-MEDIA-SEQUENCE:17\n#EXT-X-DISCONTINUITY-SEQUENCE:3\n"
+	f(numbers+`#EXT-X-MAP:URI="a_init0.mp4"`+"\n#EXTINF:2,\na_seg17.m4s\n",
+		"#EXT-X-VERSION:3\n"+numbers+"#EXTINF:2.00000,\na_map0.seg17.1.ts\n")
+}
+
+// Each frame goes to one segment of video, although the frames lag behind the boundaries of their own segments.
+func TestEachAudioFrameIsSharedOnce(t *testing.T) {
+	const ms, length, frame, lag = time.Millisecond, 2 * time.Second, 20 * time.Millisecond, 100 * time.Millisecond
+	for _, step := range []time.Duration{700 * ms, length - ms/2, length, length + ms/2, 5000 * ms} {
+		next := -lag
+		for video := (Span{0, step}); video.From < time.Minute; video = (Span{video.To, video.To + step}) {
+			for start := time.Duration(0); start < time.Minute; start += length {
+				share, ok := video.Share(Span{start, start + length})
+				var all []media.Frame
+				for at := start; ok && at < start+length; at += frame {
+					all = append(all, media.Frame{DTS: at - lag})
+				}
+				for _, f := range share.Trim(all) {
+					if f.DTS != next || f.DTS < video.From-lag-ms || f.DTS >= video.To {
+						t.Fatalf("%v has the frame at %v, want %v", video, f.DTS, next)
+					}
+					next += frame
+				}
+			}
+		}
+		if next != time.Minute-lag {
+			t.Errorf("with segments of %v, the audio ends at %v", step, next)
+		}
+	}
 }
 
 func TestSegmentNames(t *testing.T) {
@@ -50,7 +58,7 @@ func TestSegmentNames(t *testing.T) {
 		{"weir_past_main_audio_i99.mp4", "weir_past_main_audio_s5-40.m4s", 1},
 		{"film_0_ab_all_init.mp4", "film_0_ab_all_3_900.m4s", 1},
 	} {
-		name, hasQuery := strings.CutSuffix(segmentURI(want.init+"?a_b.c", want.media+"?a_b.c", 17), "?a_b.c")
+		name, hasQuery := strings.CutSuffix(segmentURI(want.Init+"?a_b.c", want.Media+"?a_b.c", 17), "?a_b.c")
 		if got, _ := ParseSegment(name); got != want || !hasQuery || playlist.Of(name) != playlist.Segment {
 			t.Errorf("%s: %v, want %v", name, got, want)
 		}
@@ -60,7 +68,7 @@ func TestSegmentNames(t *testing.T) {
 func FuzzParseSegment(f *testing.F) {
 	f.Add("weir_ab_map3.seg17.1.ts")
 	f.Fuzz(func(t *testing.T, name string) {
-		if s, ok := ParseSegment(name); ok && (IsSegment(s.init) || IsSegment(s.media) || s.counter > 15) {
+		if s, ok := ParseSegment(name); ok && (IsSegment(s.Init) || IsSegment(s.Media) || s.counter > 15) {
 			t.Errorf("%q is made of %v", name, s)
 		}
 	})

@@ -22,6 +22,8 @@ type MediaPlaylist struct {
 	// DiscontinuitySequence is nil for a playlist that never has a discontinuity.
 	DiscontinuitySequence *int64
 	IsVOD                 bool
+	IsEnded               bool          // a live playlist gets no more segments
+	IsTS                  bool          // it has only what version 3 allows; see package hlsts
 	IsEvent               bool          // segments are only ever added; ignored with IsVOD
 	IsIndependent         bool          // every segment starts with a keyframe
 	SkipUntil             time.Duration // offers delta updates that keep this much; not with PartTarget
@@ -67,6 +69,8 @@ func (p *MediaPlaylist) AppendHLS(b []byte) []byte {
 	header := playlistHeader
 	if p.Skipped > 0 {
 		header = deltaHeader
+	} else if p.IsTS {
+		header = tsHeader
 	}
 	b = fmt.Appendf(b, "%s#EXT-X-TARGETDURATION:%d\n", header, p.TargetDuration/time.Second)
 	if p.SkipUntil > 0 {
@@ -111,7 +115,7 @@ func (p *MediaPlaylist) AppendHLS(b []byte) []byte {
 	for _, r := range p.Reports {
 		b = fmt.Appendf(b, `#EXT-X-RENDITION-REPORT:URI="%s",LAST-MSN=%d,LAST-PART=%d`+"\n", r.URI, r.Segment, r.Part)
 	}
-	if p.IsVOD {
+	if p.IsVOD || p.IsEnded {
 		b = append(b, "#EXT-X-ENDLIST\n"...)
 	}
 	return b

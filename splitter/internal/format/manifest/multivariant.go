@@ -15,7 +15,6 @@ type Multivariant struct {
 	// Renditions are the audio and the subtitles with playlists of their own. Such audio replaces that in the variants.
 	Renditions    []Track
 	IsIndependent bool // every video segment, also a future one, starts with a keyframe
-	KeepsMuxed    bool // the variants are first listed with their own audio, for players that ignore renditions
 }
 
 // A Variant is one quality of a stream.
@@ -27,44 +26,13 @@ type Variant struct {
 // AppendHLS appends the playlist to b. Each variant is listed once per audio group, so that players can choose what
 // they decode.
 func (p *Multivariant) AppendHLS(b []byte) []byte {
-	var renditions []*Track
-	for _, t := range p.Renditions {
-		if IsUnlisted(t.Init) {
-			continue
-		}
-		replaces := func(o Track) bool { return o.IsDerived && o.isAlike(&t) }
-		t.isReplaced = t.Init != nil && t.Init.Layer > 0 && slices.ContainsFunc(p.Renditions, replaces)
-		renditions = append(renditions, &t)
-	}
+	renditions := listed(p.Renditions)
 	groups, subtitles := audioGroups(menuOf(renditions, media.Audio)), menuOf(renditions, media.Text)
 	variants := p.variants(groups != nil)
 	videos := menuOf(variants, media.Video)
 	videos.equalizeFrameRates()
 
-	b = append(b, playlistHeader...)
-	if p.IsIndependent || len(videos) == 0 {
-		b = append(b, "#EXT-X-INDEPENDENT-SEGMENTS\n"...)
-	}
-	for _, g := range groups { // first, because the player page learns a track's codec from its first group
-		b = g.appendMembers(b, "AUDIO", g.own)
-	}
-	for _, g := range groups {
-		b = g.appendMembers(b, "AUDIO", g.members.where(g.isBorrowed))
-	}
-	var shared string // attributes of all variants
-	if len(subtitles) > 0 {
-		b = group{id: "subtitles", members: subtitles}.appendMembers(b, "SUBTITLES", subtitles)
-		shared += `,SUBTITLES="subtitles"`
-	}
-	if captions := captionsOf(videos); len(captions) > 0 {
-		b = appendCaptions(b, captions)
-		shared += `,CLOSED-CAPTIONS="captions"`
-	}
-	if p.KeepsMuxed {
-		for _, v := range p.Variants {
-			b = group{}.appendVariant(b, &v.Track, shared)
-		}
-	}
+	b, shared := p.appendRenditions(append(b, playlistHeader...), videos, groups, subtitles)
 	for _, g := range groups {
 		for _, v := range videos {
 			b = g.appendVariant(b, v, shared)
@@ -82,6 +50,42 @@ func (p *Multivariant) AppendHLS(b []byte) []byte {
 		}
 	}
 	return b
+}
+
+// listed returns copies of the renditions that a playlist may have.
+func listed(all []Track) (renditions []*Track) {
+	for _, t := range all {
+		if IsUnlisted(t.Init) {
+			continue
+		}
+		replaces := func(o Track) bool { return o.IsDerived && o.isAlike(&t) }
+		t.isReplaced = t.Init != nil && t.Init.Layer > 0 && slices.ContainsFunc(all, replaces)
+		renditions = append(renditions, &t)
+	}
+	return renditions
+}
+
+// appendRenditions appends the tags that precede the variants, and returns the attributes that those share.
+func (p *Multivariant) appendRenditions(b []byte, videos menu, groups []group, subtitles menu) ([]byte, string) {
+	if p.IsIndependent || len(videos) == 0 {
+		b = append(b, "#EXT-X-INDEPENDENT-SEGMENTS\n"...)
+	}
+	for _, g := range groups { // first, because the player page learns a track's codec from its first group
+		b = g.appendMembers(b, "AUDIO", g.own)
+	}
+	for _, g := range groups {
+		b = g.appendMembers(b, "AUDIO", g.members.where(g.isBorrowed))
+	}
+	var shared string
+	if len(subtitles) > 0 {
+		b = group{id: "subtitles", members: subtitles}.appendMembers(b, "SUBTITLES", subtitles)
+		shared += `,SUBTITLES="subtitles"`
+	}
+	if captions := captionsOf(videos); len(captions) > 0 {
+		b = appendCaptions(b, captions)
+		shared += `,CLOSED-CAPTIONS="captions"`
+	}
+	return b, shared
 }
 
 // variants returns copies of the tracks to list as variants. If browsers can play none of the video because of its
@@ -165,7 +169,10 @@ func (g group) appendMembers(b []byte, kind string, some menu) []byte {
 		if t.Kind == media.Audio && t.config().Channels > 0 {
 			b = fmt.Appendf(b, `,CHANNELS="%d"`, t.config().Channels)
 		}
-		b = appendStrings(b, `,URI="`, t.URI, "\"\n")
+		if t.URI != "" {
+			b = appendStrings(b, `,URI="`, t.URI, `"`)
+		}
+		b = append(b, '\n')
 	}
 	return b
 }
@@ -211,6 +218,10 @@ func (g group) appendVariant(b []byte, v *Track, attributes string) []byte {
 	}
 	if !slices.Contains(g.own, v) {
 		peak, average = peak+v.Bandwidth, average+v.AverageBandwidth
+	}
+	if v.isTS {
+		codecs, _ = TSCodecs(codecs)
+		peak, average = withTSOverhead(peak), withTSOverhead(average)
 	}
 	b = fmt.Appendf(b, "#EXT-X-STREAM-INF:BANDWIDTH=%d", max(peak, 1))
 	if average > 0 {

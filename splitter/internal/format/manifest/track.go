@@ -22,6 +22,7 @@ type Track struct {
 	Key              string           // unique in the stream; the ID of its Representation in DASH
 	URI              string           // of its media playlist in HLS
 
+	isTS       bool // its segments are MPEG-TS
 	isReplaced bool // packed MPEG audio beside a derived track, with which it must not share a group
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net/http"
 	"net/url"
-	"regexp"
 	"sync"
 	"time"
 
@@ -94,7 +93,7 @@ func (o *feedOutput) newEndedStream() *endedStream {
 	}
 	if local := o.pause(); local != nil {
 		if window := local.seal(); window != nil {
-			return &endedStream{withEndList(filesOf(window, o.feed.Query)), state, nil, window.End()}
+			return &endedStream{finalFiles(window, o.feed.Query), state, nil, window.End()}
 		}
 	}
 	return nil
@@ -122,17 +121,14 @@ func (s *server) endedStream(ctx context.Context, key live.StreamKey) *endedStre
 	return o.ended
 }
 
-var preloadHint = regexp.MustCompile("#EXT-X-PRELOAD-HINT:.*\n")
-
-// withEndList serves the files of a sealed window. Ended playlists have no preload hint, and ignore delivery directives
-// (rfc8216bis §4.4.5.3, §6.2.5.2).
-func withEndList(files windowFiles) respondFunc {
+// finalFiles serves the files of a sealed window. Ended playlists ignore delivery directives (rfc8216bis §6.2.5.2).
+func finalFiles(window *hls.Muxer, query string) respondFunc {
+	files := filesOf(window, query)
 	return func(ctx context.Context, name string, _ url.Values) (*hls.Response, error) {
-		a, err := files.get(ctx, name, nil)
-		if err == nil && isPlaylist(name) {
-			a.Pieces = [][]byte{append(preloadHint.ReplaceAll(a.Pieces[0], nil), "#EXT-X-ENDLIST\n"...)}
+		if isPlaylist(name) {
+			return window.FinalPlaylist(ctx, name[1:])
 		}
-		return a, err
+		return files.get(ctx, name, nil)
 	}
 }
 

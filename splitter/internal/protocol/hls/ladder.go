@@ -52,7 +52,7 @@ func (p *ladderProvider) respond(ctx context.Context, name string, query url.Val
 		return p.hls.Index(ctx, hls.LowLatencyPlaylist)
 	case plainName:
 		return p.hls.Index(ctx, hls.StandardPlaylist)
-	case aacIndexName, aacPlainName:
+	case aacIndexName, aacPlainName, aacTSName:
 		return p.hls.Index(ctx, name[1:])
 	case manifestName:
 		return p.dash.Manifest(ctx)

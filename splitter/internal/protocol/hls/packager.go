@@ -73,6 +73,7 @@ type muxerFiles struct {
 func (c *Config) muxerOptions(f *live.Feed) hls.Options {
 	return hls.Options{
 		Part: c.Part, Window: c.Window, MaxBytes: int64(c.Memory), Query: f.Query, IsRecorded: f.IsTimeshifted(),
+		Warn: f.Warn,
 	}
 }
 
@@ -140,7 +141,7 @@ func (p *localSegmentProvider) respond(ctx context.Context, name string, query u
 		return p.muxer.Index(ctx, hls.LowLatencyPlaylist)
 	case plainName:
 		return p.muxer.Index(ctx, hls.StandardPlaylist)
-	case aacIndexName, aacPlainName:
+	case aacIndexName, aacPlainName, aacTSName:
 		return p.muxer.Index(ctx, name[1:])
 	case manifestName:
 		return p.dash.Manifest(ctx)

@@ -152,7 +152,7 @@ func (s *pastServer) respond(
 	}
 	switch name := source[1:]; {
 	case strings.HasPrefix(name, segmented.Prefix):
-		f, err := segmented.ParseFile(name)
+		f, err := segmented.ParseFile(route.Suffix[1:])
 		if err != nil {
 			return a, err
 		}
@@ -165,11 +165,10 @@ func (s *pastServer) respond(
 	case strings.HasSuffix(name, ".mpd"):
 		id = fmt.Sprint(segmented.View{Range: view.Range}, view.Audio)
 		render = func() (*hls.Response, error) { return segmented.MPD(ctx, w, view) }
+	case isTS:
+		render = func() (*hls.Response, error) { return segmented.TSIndex(ctx, w, view, s.warner(route.Stream)) }
 	default:
 		render = func() (*hls.Response, error) { return segmented.Index(ctx, w, view) }
-	}
-	if isTS {
-		render = s.withTS(route.Stream, render)
 	}
 	if id == "" { // each viewer has a multivariant playlist of its own
 		return unencoded(render())
@@ -186,18 +185,12 @@ func (s *pastServer) respond(
 	return t.gzip.encode(&text, acceptEncoding), nil
 }
 
-// withTS returns a function that converts the playlist of render.
-func (s *pastServer) withTS(stream string, render func() (*hls.Response, error)) func() (*hls.Response, error) {
-	return func() (*hls.Response, error) {
-		a, err := render()
-		if err != nil {
-			return nil, err
+// warner returns a function that adds a warning to a stream, if that is running.
+func (s *pastServer) warner(stream string) func(string) {
+	return func(warning string) {
+		if f := s.Feeds.Active(live.StreamKey{Path: stream}); f != nil {
+			f.Warn(warning)
 		}
-		return tsPlaylist(a, func(warning string) {
-			if f := s.Feeds.Active(live.StreamKey{Path: stream}); f != nil {
-				f.Warn(warning)
-			}
-		})
 	}
 }
 
@@ -215,10 +208,16 @@ func (s *pastServer) mediaFile(ctx context.Context, stream, name string) (*hls.R
 }
 
 func (s *pastServer) readMedia(ctx context.Context, stream, name string) (*hls.Response, error) {
-	if segment, ok := hlsts.ParseSegment(name); ok {
-		return tsSegment(segment, func(name string) (*hls.Response, error) { return s.mediaFile(ctx, stream, name) })
+	segment, ok := hlsts.ParseSegment(name)
+	if !ok {
+		return segmented.Media(ctx, s.Timeshift, s.converter, stream, name)
 	}
-	return segmented.Media(ctx, s.Timeshift, s.converter, stream, name)
+	source := tsSource{get: func(name string) (*hls.Response, error) { return s.mediaFile(ctx, stream, name) }}
+	audio, err := segmented.JoinedAudio(ctx, s.Timeshift, stream, segment.Media, source.read)
+	if err != nil {
+		return nil, err
+	}
+	return source.convert(segment, audio)
 }
 
 func unencoded(a *hls.Response, err error) (encodedResponse, error) {

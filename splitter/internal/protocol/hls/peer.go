@@ -245,6 +245,10 @@ func peerError(res *http.Response) error {
 		return hls.ErrDirectives
 	case res.StatusCode == http.StatusNotFound:
 		return hls.ErrNotFound
+	case res.StatusCode == http.StatusUnsupportedMediaType:
+		text, _ := io.ReadAll(io.LimitReader(res.Body, 1<<10)) // the status is enough
+		_, detail, _ := strings.Cut(strings.TrimSpace(string(text)), ": ")
+		return &proxy.Refusal{Reason: proxy.UnsupportedCodec, Detail: detail}
 	case res.Header.Get("Cache-Control") == "no-store":
 		return dash.ErrRetry
 	}

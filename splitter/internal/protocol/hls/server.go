@@ -48,6 +48,7 @@ const (
 const (
 	aacIndexName = "/" + hls.AACPrefix + hls.LowLatencyPlaylist
 	aacPlainName = "/" + hls.AACPrefix + hls.StandardPlaylist
+	aacTSName    = "/" + hls.AACPrefix + hls.Prefix + "plain." + hlsts.IndexName
 )
 
 var aacNames = map[string]string{indexName: aacIndexName, plainName: aacPlainName}
@@ -98,7 +99,7 @@ const maxContinuities = 4096
 
 // Register adds the routes of HLS and DASH. The function that it returns records the time-shifted streams.
 func Register(cfg Config) (record func(context.Context)) {
-	cfg.ts, cfg.watched = tsCache{loadcache.New[*tsFile](maxTSBytes, cfg.Log)}, &sync.Map{}
+	cfg.ts, cfg.watched = tsCache{loadcache.New[*hls.Response](maxTSBytes, cfg.Log)}, &sync.Map{}
 	cfg.converter = segmentaudio.New(cfg.Feeds.Converters(), cfg.Log)
 	s := &server{Config: cfg, startedAt: time.Now()}
 	s.past = pastServer{

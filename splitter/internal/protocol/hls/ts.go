@@ -1,34 +1,28 @@
 package hls
 
 import (
-	"bytes"
 	"context"
+	"errors"
 	"net/url"
-	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/playlist"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
 )
 
-const (
-	// maxTSBytes bounds the converted files of all live streams.
-	maxTSBytes = 256 << 20
-	// minTSTTL is how long a converted playlist is kept. A segment stays for its max-age, if that is longer.
-	minTSTTL = 10 * time.Second
-)
+// maxTSBytes bounds the converted segments of all live streams.
+const maxTSBytes = 256 << 20
 
-// A tsCache holds the files of ts.m3u8 that live players are loading. Each edge converts for its own players, so the
+// A tsCache holds the segments of ts.m3u8 that live players are loading. Each edge converts for its own players, so the
 // packaging edge sends each segment in one format.
-type tsCache struct{ files *loadcache.Cache[*tsFile] }
-
-type tsFile struct {
-	*hls.Response
-	source []byte // of a playlist
+type tsCache struct {
+	files *loadcache.Cache[*hls.Response]
 }
 
 // A respondFunc returns the playlist, manifest or segment with the given route suffix.
@@ -38,91 +32,87 @@ type respondFunc func(ctx context.Context, name string, query url.Values) (*hls.
 func (c tsCache) around(f *live.Feed, packaged respondFunc) respondFunc {
 	id := f.ID()
 	return func(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
-		get := func(name string) (*hls.Response, error) { return packaged(ctx, name, nil) }
 		if segment, ok := hlsts.ParseSegment(name); ok {
-			return c.load(ctx, id+name, nil, func() (*hls.Response, error) { return tsSegment(segment, get) })
+			return c.segment(ctx, id+name, segment, packaged)
 		}
 		source, ok := hlsts.PlaylistSource(name, plainName)
 		if !ok {
 			return packaged(ctx, name, query)
 		}
-		a, err := get(source)
-		if err == nil && name == tsName && needsAAC(a, query) {
-			name = aacPlainName
-			a, err = packaged.withAAC()(ctx, source, nil)
+		if name == tsName {
+			name = aacTSName
 		}
-		if err != nil {
-			return nil, err
+		a, err := packaged(ctx, name, nil)
+		if errors.Is(err, hls.ErrNotFound) {
+			return legacyTSPlaylist(ctx, source, packaged)
 		}
-		return c.load(ctx, id+name, a.Pieces[0], func() (*hls.Response, error) { return tsPlaylist(a, f.Warn) })
+		return a, err
 	}
 }
 
-// needsAAC reports whether ts.m3u8 is asked for AAC, or cannot carry some audio of a multivariant playlist.
-func needsAAC(source *hls.Response, query url.Values) bool {
-	_, warning, err := hlsts.Playlist(source.Pieces[0])
-	return warning != "" || err != nil || live.AudioCodec(query.Encode()) == live.AudioAAC
+// legacyTSPlaylist converts the playlist called source, for a packaging edge that cannot.
+func legacyTSPlaylist(ctx context.Context, source string, packaged respondFunc) (*hls.Response, error) {
+	a, err := packaged(ctx, source, nil)
+	if err != nil {
+		return nil, err
+	}
+	text, err := hlsts.ConvertLegacy(a.Pieces[0])
+	return &hls.Response{Type: a.Type, Pieces: [][]byte{text}}, err
 }
 
 // awaitSegments waits until a variant of a multivariant playlist has three segments, as players expect (RFC 8216
 // §6.3.3). If VLC 3 starts with two, it stalls at every segment.
-func awaitSegments(ctx context.Context, playlist []byte, get respondFunc) {
+func awaitSegments(ctx context.Context, index []byte, get respondFunc) {
 	const minSegments, timeout, pollInterval = 3, 3 * time.Second, 100 * time.Millisecond
-	variant := variantName.FindSubmatch(playlist)
-	if variant == nil {
+	h, err := playlist.ReadHLS(index)
+	if err != nil {
 		return
 	}
+	i := slices.IndexFunc(h.Variants, func(v playlist.Variant) bool { return !v.Rendition })
+	if i < 0 {
+		return
+	}
+	name, _, _ := strings.Cut(h.Variants[i].URI, "?")
 	for began := time.Now(); time.Since(began) < timeout; {
-		a, err := get(ctx, "/"+string(variant[1]), nil)
-		isShort := err == nil && bytes.Count(a.Pieces[0], []byte("#EXTINF:")) < minSegments
-		if !isShort || !proxy.Sleep(ctx, pollInterval) {
+		a, err := get(ctx, "/"+name, nil)
+		if err == nil {
+			h, err = playlist.ReadHLS(a.Pieces[0])
+		}
+		if err != nil || len(h.Segments) >= minSegments || !proxy.Sleep(ctx, pollInterval) {
 			return
 		}
 	}
 }
 
-var variantName = regexp.MustCompile(`#EXT-X-STREAM-INF:.*\n([^?\n]+)`)
-
-// load returns the result of convert, which it calls once for each key and source.
-func (c tsCache) load(
-	ctx context.Context, key string, source []byte, convert func() (*hls.Response, error),
-) (*hls.Response, error) {
-	for {
-		f, err := c.files.Get(ctx, key, func(context.Context) (*tsFile, int64, error) {
-			a, err := convert()
-			if err != nil {
-				return nil, 0, err
-			}
-			time.AfterFunc(max(a.Keeps, minTSTTL), func() { c.files.Remove(key) })
-			return &tsFile{a, source}, int64(a.Size() + len(source)), nil
-		})
+// segment converts a segment once, and keeps it for its max-age.
+func (c tsCache) segment(ctx context.Context, key string, s hlsts.Segment, packaged respondFunc) (*hls.Response, error) {
+	return c.files.Get(ctx, key, func(ctx context.Context) (*hls.Response, int64, error) {
+		source := tsSource{get: func(name string) (*hls.Response, error) { return packaged(ctx, name, nil) }}
+		a, err := source.convert(s, nil)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		if bytes.Equal(f.source, source) {
-			return f.Response, nil
-		}
-		c.files.RemoveIf(key, f)
-	}
-}
-
-func tsPlaylist(source *hls.Response, warn func(string)) (*hls.Response, error) {
-	text, warning, err := hlsts.Playlist(source.Pieces[0])
-	if warning != "" {
-		warn(warning)
-	}
-	return &hls.Response{Type: source.Type, Pieces: [][]byte{text}, Keeps: source.Keeps}, err
-}
-
-func tsSegment(s hlsts.Segment, get func(name string) (*hls.Response, error)) (*hls.Response, error) {
-	var keeps time.Duration
-	ts, err := s.Convert(func(name string) ([]byte, error) {
-		a, err := get(name)
-		if err != nil {
-			return nil, err
-		}
-		keeps = a.Keeps
-		return slices.Concat(a.Pieces...), nil
+		time.AfterFunc(a.Keeps, func() { c.files.Remove(key) })
+		return a, int64(a.Size()), nil
 	})
-	return &hls.Response{Type: hlsts.SegmentType, Pieces: [][]byte{ts}, Keeps: keeps}, err
+}
+
+// A tsSource reads the files of one MPEG-TS segment.
+type tsSource struct {
+	get   func(name string) (*hls.Response, error)
+	keeps time.Duration // of the last one
+}
+
+func (t *tsSource) read(name string) ([]byte, error) {
+	a, err := t.get(name)
+	if err != nil {
+		return nil, err
+	}
+	t.keeps = a.Keeps
+	return slices.Concat(a.Pieces...), nil
+}
+
+func (t *tsSource) convert(s hlsts.Segment, audio []hlsts.Audio) (*hls.Response, error) {
+	ts, err := s.Convert(t.read, audio)
+	return &hls.Response{Type: hlsts.SegmentType, Pieces: [][]byte{ts}, Keeps: t.keeps}, err
 }

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/internal/segmentaudio"
@@ -29,6 +30,7 @@ type File struct {
 	extension string
 
 	view  View          // of a playlist
+	isTS  bool          // the playlist has MPEG-TS segments
 	start time.Time     // of a segment
 	skip  time.Duration // of a segment for HLS: how much of its start is left out
 	ticks int64         // of a segment for DASH
@@ -44,6 +46,7 @@ var errNoFile = &proxy.Refusal{Reason: proxy.NotFound, Detail: "no such file in 
 
 // ParseFile parses a name that starts with Prefix.
 func ParseFile(name string) (*File, error) {
+	name, isTS := hlsts.PlaylistSource(name, "")
 	m := fileName.FindStringSubmatch(name)
 	if m == nil || m[1] == timeshift.TransportRendition {
 		return nil, errNoFile
@@ -53,6 +56,7 @@ func ParseFile(name string) (*File, error) {
 		n[i], _ = strconv.ParseInt(m[4+i], 10, 64) // 0 if absent
 	}
 	f := &File{selector: selector{m[1], m[2]}, name: name, kind: m[3], extension: m[7], start: time.UnixMilli(n[0])}
+	f.isTS = isTS
 	switch isPlaylist := f.kind == "all" || f.kind == rangePlaylist; {
 	case isPlaylist != (f.extension == ".m3u8"):
 		return nil, errNoFile

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
@@ -15,6 +16,21 @@ import (
 
 // Index returns the multivariant playlist of a view.
 func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, error) {
+	p, err := describe(ctx, w, v)
+	if err != nil {
+		return nil, err
+	}
+	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+}
+
+// An index is the model of a multivariant playlist.
+type index struct {
+	manifest.Multivariant
+	view       View     // in the names of its media playlists
+	renditions []string // of its variants with video
+}
+
+func describe(ctx context.Context, w *timeshift.Window, v View) (*index, error) {
 	v, err := v.clamp(w)
 	if err != nil {
 		return nil, err
@@ -36,12 +52,13 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 	if v.isWhole() {
 		all = withoutFailed(all)
 	}
-	var p manifest.Multivariant
+	p := &index{view: v}
 	for _, r := range all {
 		for _, t := range tracksOf(r.segments[indexAt(r.segments, v.since):]) {
 			t.URI = selector{r.name, t.Key}.fileName(v.String() + ".m3u8")
 			if t.Kind == media.Video {
 				p.Variants = append(p.Variants, manifest.Variant{Track: t})
+				p.renditions = append(p.renditions, r.name)
 			} else if !manifest.IsUnlisted(t.Init) {
 				p.Renditions = append(p.Renditions, t)
 			}
@@ -51,9 +68,9 @@ func Index(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, err
 		return nil, errNotRecorded
 	}
 	if all[0].name == timeshift.MainRendition {
-		muxMainAudio(&p, v)
+		muxMainAudio(&p.Multivariant, v)
 	}
-	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
+	return p, nil
 }
 
 // withoutFailed leaves out the video renditions that end in a gap, unless all do, as the live playlist does. ffmpeg
@@ -72,21 +89,16 @@ func isAudio(t manifest.Track) bool { return t.Kind == media.Audio }
 // muxMainAudio moves the audio into the variant if there is no other, as in a live playlist.
 func muxMainAudio(p *manifest.Multivariant, v View) {
 	i := slices.IndexFunc(p.Renditions, isAudio)
-	isOther := func(t manifest.Track) bool { return isAudio(t) && !(t.IsDerived && v.Audio.KeepsMuxed()) }
-	if i < 0 || p.Renditions[i].Key != timeshift.AudioKey || slices.ContainsFunc(p.Renditions[i+1:], isOther) {
+	if i < 0 || p.Renditions[i].Key != timeshift.AudioKey || slices.ContainsFunc(p.Renditions[i+1:], isAudio) {
 		return
 	}
 	audio := p.Renditions[i]
 	p.Renditions = slices.Delete(p.Renditions, i, i+1)
-	p.KeepsMuxed = slices.ContainsFunc(p.Renditions, isAudio)
 	if p.Variants == nil {
 		p.Variants = []manifest.Variant{{Track: audio}}
 		return
 	}
 	muxed := &p.Variants[0]
-	if p.KeepsMuxed {
-		muxed.Video = new(muxed.Track)
-	}
 	muxed.URI = selector{timeshift.MainRendition, muxedKey}.fileName(v.String() + ".m3u8")
 	muxed.Init, muxed.Bandwidth = mp4.JoinInits(muxed.Init, audio.Init), muxed.Bandwidth+audio.Bandwidth
 }
@@ -126,6 +138,9 @@ func (f *File) Playlist(ctx context.Context, w *timeshift.Window, now time.Time,
 			entry.URI = f.of(listed[0].Format).fileName(fmt.Sprintf("s%d-%d.m4s", first.Start.UnixMilli(), millis))
 			entry.Date, entry.Duration = entry.Date.Add(skipped), entry.Duration-skipped
 		}
+	}
+	if f.isTS {
+		hlsts.ConvertPlaylist(&p)
 	}
 	return &hls.Response{Type: manifest.PlaylistType, Pieces: [][]byte{p.AppendHLS(nil)}}, nil
 }

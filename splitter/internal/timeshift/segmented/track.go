@@ -30,7 +30,8 @@ func (s selector) tracks(f *timeshift.Format) (some []int) {
 	for i := range f.Tracks {
 		key := f.Tracks[i].Key
 		isMain := key == timeshift.VideoKey || key == timeshift.AudioKey || key == silenceKey
-		if key == s.key || isMain && (s.key == muxedKey || s.hasSilence()) {
+		isNamed := key == s.key || key == timeshift.VideoKey && s.isJoined()
+		if isNamed || isMain && (s.key == muxedKey || s.hasSilence()) {
 			some = append(some, i)
 		}
 	}
