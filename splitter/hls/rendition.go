@@ -99,10 +99,21 @@ func (g *segment) partContent(r rendition, i int, start time.Duration) [][]byte 
 			return g.withTags(r, parts, [][]byte{emptyFragment(t.Init, start)})
 		}
 		return g.withTags(r, parts, run.Fragment(int64(p.number), 0))
-	case r == videoOnly && !p.filler:
+	case p.filler:
+	case r == videoOnly, i == 0 && g.startsWithoutAudio():
 		return g.withTags(r, parts, g.init.SplitTracks(p.bytes)[0].Fragment(int64(p.number), 0))
 	}
 	return g.withTags(r, parts, [][]byte{p.bytes})
+}
+
+// startsWithoutAudio reports whether the first part has only the empty audio track of mp4.Fragment.StartBytes. The part
+// is then served without that: hls.js would take it for a part without media, and skip the whole segment.
+func (g *segment) startsWithoutAudio() bool {
+	if len(g.init.Configs()) < 2 {
+		return false
+	}
+	samples, _ := g.init.SplitTracks(g.parts[0].bytes)[1].Size()
+	return samples == 0
 }
 
 // withTags puts the ID3 tags of some parts before their media. They go with the video, if there is any.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"maps"
 	"math"
 	"regexp"
 	"slices"
@@ -191,6 +192,7 @@ func (c *playlistChecker) checkParts(p *mediaPlaylist, s *listedSegment) {
 		c.require(part.independent == slices.ContainsFunc(samples, func(x mp4Sample) bool { return x.sync }),
 			"%s has the wrong INDEPENDENT attribute", part.uri)
 		if len(samples) > 0 {
+			c.require(!hasEmptyTrack(c.fetch(part.uri)), "%s has a track without samples", part.uri)
 			off := samples[0].dts - c.samples(s.init, s.parts[0].uri)[0].dts - elapsed
 			c.require(math.Abs(off) < p.partTarget+0.002, "the media of %s is off by %v s", part.uri, off)
 			media = append(media, c.fetch(part.uri))
@@ -199,8 +201,28 @@ func (c *playlistChecker) checkParts(p *mediaPlaylist, s *listedSegment) {
 	}
 	if s.uri != "" && len(s.parts) > 0 {
 		c.require(math.Abs(elapsed-s.duration) < 0.001, "the parts of %s last %v s", s.uri, elapsed)
-		c.require(bytes.Equal(slices.Concat(media...), c.fetch(s.uri)), "%s differs from its parts", s.uri)
+		c.require(c.isMadeOf(s, media), "%s differs from its parts", s.uri)
 	}
+}
+
+// isMadeOf reports whether a segment has the bytes of its parts. Only an empty track may be missing from the first.
+func (c *playlistChecker) isMadeOf(s *listedSegment, parts [][]byte) bool {
+	first, ok := bytes.CutSuffix(c.fetch(s.uri), slices.Concat(parts[1:]...))
+	if !ok || !hasEmptyTrack(first) {
+		return ok && bytes.Equal(first, parts[0])
+	}
+	samples := c.samples(s.init, s.parts[0].uri)
+	hasSameData := bytes.Equal(slices.Concat(boxes(first, "mdat")...), slices.Concat(boxes(parts[0], "mdat")...))
+	return hasSameData && samples[0].pts == c.samples(s.init, s.uri)[0].pts
+}
+
+// hasEmptyTrack reports whether fragments have a traf box for a track, but no sample.
+func hasEmptyTrack(fragments []byte) bool {
+	samples := map[uint32]uint32{} // by track ID
+	for _, traf := range boxes(fragments, "moof", "traf") {
+		samples[be32(boxes(traf, "tfhd")[0][4:])] += be32(boxes(traf, "trun")[0][4:])
+	}
+	return slices.Contains(slices.Collect(maps.Values(samples)), 0)
 }
 
 // checkSegment checks that segment i is within the target duration (§4.4.3.1), that it lasts until the next one by
