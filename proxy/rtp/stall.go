@@ -11,10 +11,13 @@ import (
 // only sign of a crashed host or a cut link.
 const (
 	// A source is stalled when its silence exceeds both minStall and stallFactor times its typical gap between packets.
-	// The typical gap is the longest recent one, and decays with gapHalfLife.
+	// The typical gap is the longest recent one that has recurred, and decays with gapHalfLife.
 	minStall    = time.Second
 	stallFactor = 5
 	gapHalfLife = 30 * time.Second
+	// recurrenceTimeout is how soon a long gap must recur. A single one may be a pause of this process or of the
+	// network, and would slow down failovers for minutes.
+	recurrenceTimeout = 20 * time.Second
 	// minDeadStall and deadStallFactor are the shorter stall thresholds for a source that health checks or agents
 	// report as dead. They replace minStall and stallFactor. A short silence or such a report may each be a false
 	// alarm, but rarely both together.
@@ -35,8 +38,10 @@ type StallDetector struct {
 	Paced bool // the source sends in real time, not in bursts; set before use
 
 	first, last moment.Time  // arrival times from the current source; zero before any packet
-	typicalGap  atomic.Int64 // the longest recent gap, in nanoseconds
-	known       atomic.Bool  // the learning time has passed
+	typicalGap  atomic.Int64 // in nanoseconds
+	longGap     atomic.Int64 // the last long gap, in nanoseconds
+	longGapEnd  moment.Time
+	known       atomic.Bool // the learning time has passed
 }
 
 // Reset prepares the detector for a new source. It keeps the typical gap between packets that it has learned.
@@ -64,13 +69,33 @@ func (s *StallDetector) Observe(now time.Time) {
 	if s.Paced {
 		after = pacedLearnTime
 	}
-	if !s.known.Load() && now.Sub(first) >= after {
-		s.known.Store(true)
-	}
 	gap := int64(now.Sub(last))
 	typical := s.typicalGap.Load()
 	typical -= int64(float64(typical) * min(1, float64(gap)/float64(gapHalfLife)*0.69)) // ln 2
-	s.typicalGap.Store(max(gap, typical))
+	if gap > typical {
+		typical = max(typical, s.recurringPart(last, now))
+	}
+	s.typicalGap.Store(typical)
+	if !s.known.Load() && now.Sub(first) >= after {
+		s.known.Store(true)
+	}
+}
+
+// recurringPart notes a gap, and returns as much of it as a recent one has had too. While the typical gap is unknown,
+// that is all of it.
+func (s *StallDetector) recurringPart(start, end time.Time) int64 {
+	gap, earlier := int64(end.Sub(start)), s.longGap.Load()
+	if start.Sub(s.longGapEnd.Load()) > recurrenceTimeout {
+		earlier = 0
+	}
+	if gap >= earlier/2 {
+		s.longGap.Store(gap)
+		s.longGapEnd.Store(end)
+	}
+	if !s.known.Load() {
+		return gap
+	}
+	return min(gap, earlier)
 }
 
 // ActiveFor returns the time between the current source's first and last packet. ok is false if it has sent none.

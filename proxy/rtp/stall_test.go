@@ -1,6 +1,7 @@
 package rtp
 
 import (
+	"slices"
 	"testing"
 	"time"
 )
@@ -27,6 +28,9 @@ func TestStallLimits(t *testing.T) {
 	f("1 fps", []time.Duration{time.Second}, 100, 5*time.Second, 2*time.Second)
 	f("bursts", append(make([]time.Duration, 200), 900*ms), 20, 4500*ms, 1800*ms)
 	f("slides of several packets", append(make([]time.Duration, 20), 3*time.Second), 2, 15*time.Second, 6*time.Second)
+	pause := append(slices.Repeat([]time.Duration{40 * ms}, 250), 800*ms)
+	f("a single pause", pause, 1, time.Second, 200*ms)
+	f("a pause every 10 s", pause, 2, 4*time.Second, 1600*ms)
 	f("one burst teaches no typical gap", make([]time.Duration, 100), 1,
 		5*time.Second, time.Second)
 }

@@ -33,6 +33,30 @@ func TestStallThreshold(t *testing.T) {
 	}
 }
 
+// A pause of the edge itself, or of the peer that it has pulled from, does not delay a later failover.
+func TestEarlierPauseDoesNotDelayAFailover(t *testing.T) {
+	const frame = 200 * time.Millisecond
+	for _, pause := range []time.Duration{3 * frame, 2 * time.Second, 4 * time.Second, 12 * time.Second} {
+		conn, now := newIdleConnection(t), time.Now()
+		conn.sup, conn.hasAlternative = newTestSupervisor(&fakeOrigins{}), func() bool { return true }
+		conn.sup.cfg.Timeout, conn.watchedSince = 5*time.Second, now
+		for _, gap := range []time.Duration{0, pause, pause} {
+			now = now.Add(gap)
+			for range 25 * time.Second / frame {
+				now = now.Add(frame)
+				trialPullSink{conn}.Packet(0, nil, now)
+			}
+		}
+		var silence time.Duration
+		for conn.checkSilence(now.Add(silence)) == nil {
+			silence += stallCheckInterval
+		}
+		if want := time.Second + stallCheckInterval; silence != want {
+			t.Errorf("25 s after a pause of %v, a hung source is left after %v, want %v", pause, silence, want)
+		}
+	}
+}
+
 // An origin that drains, sends REDIRECT, or responds to a keepalive with 503 is left with ErrOriginDraining.
 func TestLeavesDrainingOrigin(t *testing.T) {
 	f := func(what string, other bool, trigger func(o *fakeOrigin, leave chan struct{}), want error) {
