@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -30,6 +31,7 @@ type simCluster struct {
 	began     time.Time
 	members   []string // of the ladder /cam for new edges; nil if that is the camera's stream
 	timeshift string   // the value of -timeshift for new edges
+	hasSpeech bool     // each audio frame ends with its number
 	export    string   // that of -timeshift.export
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
@@ -37,6 +39,8 @@ type simCluster struct {
 	maxSessions    int // of the camera; 0 for any number
 	sessions       int
 	cameraConns    []net.Conn
+	connsByPath    map[string]net.Conn // the last of each
+	deadPath       string              // is refused
 	isCameraDown   bool
 	target, dialed string // the URL of /cam if it is an #always source, now and at the last dial
 }
@@ -71,7 +75,7 @@ type simClaim struct {
 }
 
 func newSimCluster(t *testing.T, maxSessions int) *simCluster {
-	c := &simCluster{t: t, began: time.Now(), maxSessions: maxSessions}
+	c := &simCluster{t: t, began: time.Now(), maxSessions: maxSessions, connsByPath: map[string]net.Conn{}}
 	c.origin.sdp, c.origin.play = proxytest.SDPVideoAudio, c.play
 	t.Cleanup(c.origin.wg.Wait)
 	return c
@@ -102,7 +106,11 @@ func (c *simCluster) play(conn net.Conn) {
 		}
 		b = packet(b, 0, n*9000, true, binary.BigEndian.AppendUint16(slice, uint16(n)|0x8000))
 		for i := range uint32(5) {
-			b = packet(b, 1, n*4800+i*960, false, []byte{0xfc, 0xff, 0xfe})
+			opus := []byte{0xfc, 0xff, 0xfe}
+			if c.hasSpeech {
+				opus = fmt.Appendf(opus, "speech %d.", 5*n+i)
+			}
+			b = packet(b, 1, n*4800+i*960, false, opus)
 		}
 		if _, err := conn.Write(b); err != nil {
 			return
@@ -114,11 +122,13 @@ func (e *simEdge) dialCamera(path string) (*proxy.Link, error) {
 	c := e.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.isCameraDown || c.sessions == c.maxSessions && c.maxSessions > 0 {
+	isFull := c.sessions == c.maxSessions && c.maxSessions > 0
+	if c.isCameraDown || isFull || path == c.deadPath {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
 	c.sessions, c.dialed = c.sessions+1, c.target
 	client, server := net.Pipe()
+	c.connsByPath[path] = server
 	e.camera, c.cameraConns = server, append(c.cameraConns, server)
 	c.origin.wg.Go(func() {
 		c.origin.serve(server)

@@ -11,12 +11,14 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/media"
 )
 
 func newTimeshiftCluster(t *testing.T) *simCluster {
@@ -139,6 +141,67 @@ func TestLadderStaysWholeWhenItsEdgeStops(t *testing.T) {
 			t.Errorf("%d video frames of 100 ms and %d audio frames of 20 ms in %v", len(frames), audioFrames, names)
 		}
 	})
+}
+
+var speechFrame = regexp.MustCompile(`speech (\d+)\.`)
+
+func TestLadderRepeatsNoAudioWhenAnEncoderDies(t *testing.T) {
+	for delay := frameInterval / 2; delay < 2*time.Second; delay += 2 * frameInterval {
+		t.Run(delay.String(), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newTimeshiftCluster(t)
+				c.members, c.hasSpeech = []string{"/main", "/sub"}, true
+				e := c.add("a")
+				time.Sleep(10*time.Second + delay)
+				c.update(func() {
+					c.deadPath = "/main"
+					c.connsByPath[c.deadPath].Close()
+				})
+				time.Sleep(4 * time.Second)
+				c.update(func() { c.deadPath = "" })
+				time.Sleep(12 * time.Second)
+				query := fmt.Sprintf("?utc=%d&duration=16", c.began.Unix()+6)
+				var segments string
+				for _, name := range playlistURIs(e.file(between(e.file("index.m3u8"+query), `URI="`, `"`))) {
+					segments += e.file(name)
+				}
+				checkSpeech(t, "HLS", segments)
+				checkSpeech(t, "the clip", e.file("clip.mp4"+query))
+				checkSpeechSync(t, e.tsFrames("clip.ts"+query+"\n"))
+			})
+		})
+	}
+}
+
+// checkSpeechSync checks that the video never goes back in time, and ends in sync with the audio.
+func checkSpeechSync(t *testing.T, all map[media.Kind][]media.Frame) {
+	video, audio := all[media.Video], all[media.Audio]
+	for i, f := range video[1:] {
+		if f.DTS <= video[i].DTS {
+			t.Errorf("DTS %v follows %v", f.DTS, video[i].DTS)
+		}
+	}
+	v, a := video[len(video)-1], audio[len(audio)-1]
+	n, _ := strconv.Atoi(string(speechFrame.FindSubmatch(a.Data)[1]))
+	captured := time.Duration(v.Data[len(v.Data)-1])*frameInterval - time.Duration(n)*20*time.Millisecond
+	if off := v.PTS - a.PTS - captured; off.Abs() > 30*time.Millisecond {
+		t.Errorf("the video is %v late", off)
+	}
+}
+
+// checkSpeech checks that an MP4 has at least 14 s of audio, and no frame twice.
+func checkSpeech(t *testing.T, what, file string) {
+	all, last := speechFrame.FindAllStringSubmatch(file, -1), 0
+	for _, m := range all {
+		n, _ := strconv.Atoi(m[1])
+		if n <= last {
+			t.Errorf("%s repeats %d ms of audio from frame %d", what, 20*(last+1-n), n)
+		}
+		last = n
+	}
+	if len(all) < 14*50 {
+		t.Errorf("%s has %d audio frames", what, len(all))
+	}
 }
 
 // A stream without viewers is recorded once. Every edge plays all of it, also after the recording has moved.

@@ -83,6 +83,7 @@ type part struct {
 	audio      []*timeshift.Segment // the shared audio of a ladder, which overlaps it
 	audioFrom  time.Time            // where the previous part's share of that has ended
 	audioTail  time.Duration        // how far its own share goes on where the video stops
+	overlap    time.Duration        // of its video with the previous part, after a switch between renditions
 	shift      time.Duration        // output time minus Unix time
 	isFirst    bool
 	isBreak    bool // it does not continue the previous part, or is the first
@@ -90,6 +91,8 @@ type part struct {
 }
 
 func (p *part) isTransport() bool { return p.rendition == timeshift.TransportRendition }
+
+func (p *part) isInLadder() bool { return !p.isTransport() && p.rendition != timeshift.MainRendition }
 
 func (p *part) maxSkip() time.Duration {
 	if p.isTransport() {
@@ -107,6 +110,12 @@ func (p *part) init() *mp4.InitSegment { return p.Format.Tracks[0].Init }
 
 // outputTime converts a time of the part's run to the output's timeline.
 func (p *part) outputTime(t time.Time) time.Duration { return unixTime(t) + p.shift }
+
+// switchesWithin reports whether the part is from another rendition of a ladder than last, and starts before its end.
+func (p *part) switchesWithin(last *part) bool {
+	isSwitch := p.isInLadder() && last.isInLadder() && p.rendition != last.rendition
+	return isSwitch && p.Start.Before(last.End())
+}
 
 // audioOverhang returns how far the part's audio reaches into a gap of the video that ends at the given time.
 func (p *part) audioOverhang(until time.Time) (d time.Duration) {
@@ -345,12 +354,15 @@ func (c *cursor) place(ctx context.Context, w *timeshift.Window, p *part) (_ *pa
 		if lead := p.Start.Sub(c.Range.Start); c.IsExport && lead > 0 && lead < audioSlack {
 			p.audioFrom = c.Range.Start // after a move, the file of the previous edge lacks this audio
 		}
+	case p.switchesWithin(c.last):
+		p.shift, p.audioFrom = c.last.shift, c.last.End().Add(c.last.audioTail)
+		p.overlap = c.last.End().Sub(p.Start)
 	case p.isBreak:
 		p.shift = c.last.outputTime(c.last.End()) + c.last.audioOverhang(p.Start) - p.outputTime(p.Start)
 	default:
 		p.shift, p.audioFrom = c.last.shift, c.last.End()
 	}
-	if p.isTransport() || p.rendition == timeshift.MainRendition || !slices.Contains(w.Renditions(), hls.AudioMember) {
+	if !p.isInLadder() || !slices.Contains(w.Renditions(), hls.AudioMember) {
 		return p, nil
 	}
 	r := timeshift.Range{Start: p.Start.Add(-audioSlack), End: p.End().Add(audioSlack)}

@@ -97,10 +97,30 @@ func (r *renderer) trim(p *part, all []chunk) {
 			from, to = max(from, unixTime(p.audioFrom)), min(to, unixTime(p.End())+p.audioTail)
 		}
 		c.frames = slices.DeleteFunc(c.frames, func(f media.Frame) bool { return f.DTS < from || f.DTS >= to })
+		if c.Kind == media.Video {
+			p.compressOverlap(c.frames)
+		}
 		for i := range c.frames {
 			c.frames[i].DTS += p.shift
 			c.frames[i].PTS += p.shift
 		}
+	}
+}
+
+// compressOverlap moves the video that the previous part has had into a moment after its end. Decoders need those
+// frames, but at their own speed they would make the audio repeat or pause.
+func (p *part) compressOverlap(video []media.Frame) {
+	if p.overlap == 0 || len(video) == 0 {
+		return
+	}
+	room := min(leadIn, p.Duration-p.overlap)
+	end, ratio := unixTime(p.Start)+p.overlap+room, float64(room)/float64(p.overlap+room)
+	move := func(t time.Duration) time.Duration { return max(t, end-time.Duration(float64(max(end-t, 0))*ratio)) }
+	reordering := video[0].PTS - video[0].DTS
+	for i := range video {
+		f := &video[i]
+		f.Duration = move(f.DTS+f.Duration) - move(f.DTS)
+		f.DTS, f.PTS = move(f.DTS), move(f.PTS-reordering)+reordering
 	}
 }
 
