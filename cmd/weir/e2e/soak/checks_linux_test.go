@@ -5,6 +5,8 @@ package soak
 import (
 	"fmt"
 	"io"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,9 +84,9 @@ func TestOnlyTheManualExcuses(t *testing.T) {
 	f := func(want bool, atPeer action, what symptom, size, after time.Duration) {
 		t.Helper()
 		events := []*event{{step: step{action: atPeer}, edge: &edge{index: 1}}}
-		page := finding{viewer: v, what: what, size: size, at: after, position: after}.allowedBy(events)
-		if (page != "") != want {
-			t.Errorf("%s of %v, %v after %s: allowed by %q", what, size, after, atPeer, page)
+		rule := finding{viewer: v, what: what, size: size, at: after, position: after}.allowedBy(events)
+		if (rule != nil) != want {
+			t.Errorf("%s of %v, %v after %s: allowed by %v", what, size, after, atPeer, rule)
 		}
 	}
 	f(true, kill, pause, 2*time.Second, 0)
@@ -95,4 +97,42 @@ func TestOnlyTheManualExcuses(t *testing.T) {
 	f(true, upgrade, gap, gop, 0)
 	f(false, upgrade, gap, 2*gop, 0)
 	f(false, reload, pause, 2*time.Second, 0)
+}
+
+// No event excuses a finding of any size, whatever its stream and viewer.
+func TestEveryAllowanceHasALimit(t *testing.T) {
+	b, release := &testbed{t: t, edges: []*edge{{}, {}, {}}}, &process{isRelease: true}
+	for spec := range strings.SplitSeq(usualStreams, ",") {
+		b.addStream(spec, 0)
+	}
+	sized := []symptom{
+		gap, repeat, pause, stuck, mute, ptsBack, ptsJump, avOffset, delay, slip, date, disconnect, refused, pulls,
+		pushes, fills,
+	}
+	for _, s := range b.streams {
+		var events []*event
+		for _, a := range deck {
+			events = append(events,
+				&event{step: step{action: a}, edge: b.edges[0], processes: []*process{release}, encoders: s.encoders})
+		}
+		for _, kind := range slices.Concat(liveKinds, pastKinds, []viewerKind{clip, platform, publisher, server}) {
+			f := finding{viewer: viewer{s, kind, b.edges[0], slow}, process: release, isSwitch: true, isAtStart: true}
+			f.size, f.count = 61*time.Second, 5
+			for _, f.what = range sized {
+				if a := f.allowedBy(events); a != nil {
+					t.Fatalf("%q allows %v", a.name, f)
+				}
+			}
+		}
+	}
+}
+
+func TestAllowancesAreCounted(t *testing.T) {
+	j := newJournal(io.Discard)
+	for _, size := range []time.Duration{time.Second, 3 * time.Second, 2 * time.Second, time.Hour} {
+		j.record(finding{viewer: viewer{stream: &stream{}, habit: slow}, what: gap, size: size})
+	}
+	if got := strings.Join(strings.Fields(j.formatUses()), " "); !strings.Contains(got, "slow viewer gap 3 3.00s") {
+		t.Errorf("got %s", got)
+	}
 }

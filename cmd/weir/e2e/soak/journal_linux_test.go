@@ -3,15 +3,16 @@
 package soak
 
 import (
-	"cmp"
 	"fmt"
 	"io"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"text/tabwriter"
 	"time"
 )
 
@@ -63,15 +64,19 @@ type finding struct {
 
 func (f finding) is(all ...symptom) bool { return slices.Contains(all, f.what) }
 
+func (f finding) formatSize() string {
+	if f.is(pulls, pushes, fills) {
+		return strconv.Itoa(f.count)
+	}
+	return fmt.Sprintf("%.2fs", f.size.Seconds())
+}
+
 func (f finding) String() string {
-	what, size := string(f.what), fmt.Sprintf("%.2fs", f.size.Seconds())
+	what := string(f.what)
 	if f.track == audio {
 		what = "audio-" + what
 	}
-	if f.is(pulls, pushes, fills) {
-		size = strconv.Itoa(f.count)
-	}
-	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s@%v:%s\t%v\t%s", what, size, f.stream.path, f.stream.spec,
+	return fmt.Sprintf("%s\t%s\t%s\t%s\t%s@%v:%s\t%v\t%s", what, f.formatSize(), f.stream.path, f.stream.spec,
 		f.kind, f.edge, f.habit, f.process, strings.Join(strings.Fields(f.detail), " "))
 }
 
@@ -84,9 +89,30 @@ type journal struct {
 	mu     sync.Mutex
 	events []*event
 	faults []finding // that no rule allows
+	uses   map[*allowance]map[symptom]tally
 }
 
-func newJournal(out io.Writer) *journal { return &journal{began: time.Now(), out: out} }
+// A tally sums up the findings of one symptom that one rule has allowed.
+type tally struct {
+	times   int
+	largest finding
+}
+
+func (t tally) with(f finding) tally {
+	if t.times == 0 || f.size.Abs() > t.largest.size.Abs() || f.count > t.largest.count {
+		t.largest = f
+	}
+	t.times++
+	return t
+}
+
+func newJournal(out io.Writer) *journal {
+	j := &journal{began: time.Now(), out: out, uses: map[*allowance]map[symptom]tally{}}
+	for i := range allowances {
+		j.uses[&allowances[i]] = map[symptom]tally{}
+	}
+	return j
+}
 
 // now returns the time since the start of the test.
 func (j *journal) now() time.Duration { return time.Since(j.began) }
@@ -117,12 +143,14 @@ func (j *journal) begin(ev *event) (end func()) {
 func (j *journal) record(f finding) {
 	f.at = j.now()
 	j.mu.Lock()
-	page := f.allowedBy(j.events)
-	if page == "" {
+	verdict := "FAULT"
+	if a := f.allowedBy(j.events); a != nil {
+		verdict, j.uses[a][f.what] = a.page, j.uses[a][f.what].with(f)
+	} else {
 		j.faults = append(j.faults, f)
 	}
 	j.mu.Unlock()
-	j.log(cmp.Or(page, "FAULT"), f)
+	j.log(verdict, f)
 }
 
 func (j *journal) hasFault(match func(finding) bool) bool {
@@ -131,11 +159,30 @@ func (j *journal) hasFault(match func(finding) bool) bool {
 	return slices.ContainsFunc(j.faults, match)
 }
 
+// formatUses returns a table of how often each allowance was used. j.mu must be held.
+func (j *journal) formatUses() string {
+	var b strings.Builder
+	w := tabwriter.NewWriter(&b, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, "allowance\tsymptom\tuses\tlargest")
+	for i, a := range allowances {
+		uses := j.uses[&allowances[i]]
+		if len(uses) == 0 {
+			fmt.Fprintf(w, "%s\t-\t0\t-\n", a.name)
+		}
+		for _, what := range slices.Sorted(maps.Keys(uses)) {
+			fmt.Fprintf(w, "%s\t%s\t%d\t%s\n", a.name, what, uses[what].times, uses[what].largest.formatSize())
+		}
+	}
+	w.Flush() //nolint:errcheck // a strings.Builder never fails
+	return b.String()
+}
+
 // report fails the test with the first fault of each symptom.
 func (j *journal) report(t *testing.T) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	t.Logf("%d frames checked, %d faults, after the events %v", j.frames.Load(), len(j.faults), j.events)
+	t.Log("\n" + j.formatUses())
 	if j.frames.Load() == 0 {
 		t.Error("no viewer has received a frame")
 	}

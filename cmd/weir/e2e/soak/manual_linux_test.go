@@ -7,7 +7,8 @@ import (
 	"time"
 )
 
-// This file has what the manual allows. Change a rule only together with its page.
+// This file has what the manual allows. Change a rule only together with its page. Every rule limits the size of
+// what it allows. A failed connection has the size of the silence before it.
 
 const (
 	// slack is added to limits on time, for the frame interval and the scheduling of the test.
@@ -20,52 +21,89 @@ const (
 	srtTimeout = 5 * time.Second
 	// recovery is how long the effects of an event may outlast it (cluster.md).
 	recovery = 10 * time.Second
+	// maxBacklog is how much a viewer that does not keep up may have in its sockets, and so miss or wait for at once.
+	maxBacklog = time.Minute
+	// maxReleaseError is how far the last release may be off: by one outage that a viewer has sat through.
+	maxReleaseError = patience + time.Second + slack
 )
 
-const (
-	upgradePage = "deployment.md#zero-downtime-upgrades"
-	releasePage = "upgrades.md#from-release-4"
-)
-
-// rules lists what a page allows after an event.
-var rules = []struct {
-	page   string
-	allows func(finding, *event) bool
-}{
-	{"deployment.md#shutdown", finding.isAtFailedEdge},
-	{upgradePage, finding.isFromUpgrade},
-	{"publishing.md#backup-encoders", finding.isFromOutage},
-	{"performance.md#failover", finding.isFromFailover},
-	{"cluster.md#scaling-and-rolling-updates", finding.isFromLostPeer},
-	{"timeshift.md#in-a-cluster", finding.isFromLostRecorder},
+// An allowance is a rule, with the page that states it.
+type allowance struct {
+	name, page string
+	allows     func(finding, []*event) bool
 }
 
-// allowedBy returns the page that allows the finding, or "".
-func (f finding) allowedBy(events []*event) string {
-	switch isEarlyGap := f.isAtStart && f.is(gap); {
-	case f.lags() && f.is(gap, pause, torn, stuck, disconnect):
-		return "concepts.md#playback-urls"
-	case isEarlyGap && f.kind == whep && f.size < gop: // it is still sent the GOP cache when a keyframe comes
-		return "concepts.md#playback-urls"
-	case *old != "" && len(events) == 0 && f.kind == platform && f.is(disconnect):
-		return releasePage
-	case isEarlyGap && f.isResync():
-		return "cameras.md#bad-timestamps"
+const (
+	playbackPage = "concepts.md#playback-urls"
+	upgradePage  = "deployment.md#zero-downtime-upgrades"
+	releasePage  = "upgrades.md#from-release-4"
+)
+
+// allowances lists the rules. A finding counts for the first that allows it.
+var allowances = []allowance{
+	{"slow viewer", playbackPage, always(finding.isFromBacklog)},
+	{"WebRTC start", playbackPage, always(finding.isFromWebRTCStart)},
+	{"early resync", "cameras.md#bad-timestamps", always(finding.isEarlyResync)},
+	{"duplicate push", releasePage, finding.isDuplicatePush},
+	{"last release", releasePage, since(finding.isFromRelease)},
+	{"old process exits", upgradePage, since(finding.isFromExit)},
+	{"failed edge", "deployment.md#shutdown", during(finding.isAtFailedEdge)},
+	{"upgrade", upgradePage, during(finding.isFromUpgrade)},
+	{"outage", "publishing.md#backup-encoders", during(finding.isFromOutage)},
+	{"failover", "performance.md#failover", during(finding.isFromFailover)},
+	{"lost peer", "cluster.md#scaling-and-rolling-updates", during(finding.isFromLostPeer)},
+	{"lost recorder", "timeshift.md#in-a-cluster", during(finding.isFromLostRecorder)},
+}
+
+// always applies a rule that needs no event.
+func always(allows func(finding) bool) func(finding, []*event) bool {
+	return func(f finding, _ []*event) bool { return allows(f) }
+}
+
+// since applies a rule to all events so far.
+func since(allows func(finding, *event) bool) func(finding, []*event) bool {
+	return func(f finding, events []*event) bool {
+		return slices.ContainsFunc(events, func(ev *event) bool { return allows(f, ev) })
 	}
-	for _, ev := range events {
-		if f.isFromRelease(ev) {
-			return releasePage
-		}
-		if f.isFromNewSession() && slices.ContainsFunc(ev.processes, f.followsExit) {
-			return upgradePage
-		}
-		for _, r := range rules {
-			if f.follows(ev) && r.allows(f, ev) {
-				return r.page
-			}
+}
+
+// during applies a rule to the events whose effects may still last.
+func during(allows func(finding, *event) bool) func(finding, []*event) bool {
+	return since(func(f finding, ev *event) bool { return f.follows(ev) && allows(f, ev) })
+}
+
+// allowedBy returns the rule that allows the finding, or nil.
+func (f finding) allowedBy(events []*event) *allowance {
+	for i, a := range allowances {
+		if a.allows(f, events) {
+			return &allowances[i]
 		}
 	}
-	return ""
+	return nil
+}
+
+func (f finding) isFromBacklog() bool {
+	return f.lags() && f.is(gap, pause, torn, stuck, disconnect) && f.size <= maxBacklog
+}
+
+// isFromWebRTCStart allows a gap if a viewer is still sent the GOP cache when a keyframe comes.
+func (f finding) isFromWebRTCStart() bool {
+	isEarlyGap := f.isAtStart && f.is(gap)
+	return isEarlyGap && f.kind == whep && f.size < gop
+}
+
+func (f finding) isEarlyResync() bool { return f.isAtStart && f.isResync() }
+
+func (f finding) isDuplicatePush(events []*event) bool {
+	return *old != "" && len(events) == 0 && f.isPushReconnect()
+}
+
+func (f finding) isPushReconnect() bool {
+	return f.kind == platform && f.is(disconnect) && f.size <= recovery
+}
+
+func (f finding) isFromExit(ev *event) bool {
+	return f.isFromNewSession() && slices.ContainsFunc(ev.processes, f.followsExit)
 }
 
 // follows reports whether the finding, or the media that it is about, is from the time of an event.
@@ -92,7 +130,10 @@ func (f finding) isLostGOP() bool {
 	return f.is(gap) && f.size < gop+period[video]+period[f.track]
 }
 
-func (f finding) isFailure() bool { return f.is(disconnect, refused, httpError) }
+// failsDuring reports whether the finding is one of the given failures, after no longer a wait than the event explains.
+func (f finding) failsDuring(ev *event, failures ...symptom) bool {
+	return f.is(failures...) && f.size <= f.elapsed(ev)+recovery+f.buffer()
+}
 
 // elapsed returns for how long an event had lasted at the time of the finding.
 func (f finding) elapsed(ev *event) time.Duration { return min(ev.end, f.at) - ev.start }
@@ -110,13 +151,14 @@ func (f finding) failedEncoders(ev *event) (n int) {
 // isAtFailedEdge allows the clients of a process to share its fate. The edge of a push is not known.
 func (f finding) isAtFailedEdge(ev *event) bool {
 	if ev.is(retire) {
-		return f.is(disconnect) && slices.Contains(ev.processes, f.process)
+		return f.failsDuring(ev, disconnect) && slices.Contains(ev.processes, f.process)
 	}
 	isOwn := f.edge == ev.edge || f.habit == roam || f.kind == platform
 	if !isOwn || !ev.is(stop, kill, freeze) {
 		return false
 	}
-	return f.isFailure() || ev.is(freeze) && (f.is(torn) || f.isLossWithin(f.elapsed(ev)+failover))
+	isLoss := f.is(torn) || f.isLossWithin(f.elapsed(ev)+failover)
+	return f.failsDuring(ev, disconnect, refused, httpError) || ev.is(freeze) && isLoss
 }
 
 func (f finding) isFromUpgrade(ev *event) bool {
@@ -124,7 +166,7 @@ func (f finding) isFromUpgrade(ev *event) bool {
 	case !ev.is(upgrade, retire):
 		return false
 	case f.kind == platform:
-		return f.is(disconnect) // pushes.md
+		return f.isPushReconnect() // pushes.md
 	case f.is(fills):
 		return f.count <= 3 // by both processes, and by the edge that owns the object between them
 	case f.isResync() && f.edge == ev.edge && f.buffer() == 0:
@@ -165,7 +207,7 @@ func (f finding) isFromMove() bool {
 // isFromRelease allows what the old process of the last release cannot do, for as long as it runs. HLS players have
 // left it.
 func (f finding) isFromRelease(ev *event) bool {
-	if !ev.is(upgrade) {
+	if !ev.is(upgrade) || f.size.Abs() > maxReleaseError {
 		return false
 	}
 	isInherited := f.is(slip, avOffset, date) || f.is(repeat) && f.size <= period[video]
@@ -174,7 +216,9 @@ func (f finding) isFromRelease(ev *event) bool {
 		switch {
 		case !p.isRelease:
 			return false
-		case f.is(pulls), isInherited && f.stream.encoders[0].isPulled():
+		case f.is(pulls):
+			return !p.hasExited() && f.count <= 1+soakEdges // by the cluster, and by each old process
+		case isInherited && f.stream.encoders[0].isPulled():
 			return !p.hasExited()
 		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()), f.isFromLostMember(p):
 			return true
@@ -244,13 +288,12 @@ func (f finding) isFromOutage(ev *event) bool {
 	case f.stream.members != nil && f.buffer() > 0:
 		outage += gop // abr.md: a rendition returns after two keyframes
 	}
-	return f.isLossWithin(outage) || f.is(refused, httpError) || f.isFromMove()
+	return f.isLossWithin(outage) || f.failsDuring(ev, refused, httpError) || f.isFromMove()
 }
 
 // isFromFailover allows the switch to a backup and back, which starts from the last keyframe of the next encoder.
 func (f finding) isFromFailover(ev *event) bool {
-	isReplayedLadder := f.stream.members != nil && f.isPast() && !f.isHLS() // timeshift.md; its audio is shared
-	isLastGOP := f.is(repeat) && (f.isSwitch || isReplayedLadder) && f.size <= gop+slack
+	isLastGOP := f.is(repeat) && f.isSwitch && f.size <= gop+slack
 	if f.stream.isPulledLadder() && ev.is(kill, freeze) {
 		return isLastGOP // a member fails with the edge that pulls it
 	}
@@ -287,5 +330,8 @@ func (f finding) isFromLostRecorder(ev *event) bool {
 	if f.is(repeat) {
 		return ev.is(freeze) && f.size <= slack
 	}
-	return f.is(gap, refused, httpError) || f.isLossWithin(f.elapsed(ev)+failover)
+	if f.is(gap) { // the viewer skips to where another edge has taken over
+		return f.isLossWithin(behind + f.elapsed(ev) + recovery)
+	}
+	return f.failsDuring(ev, refused, httpError) || f.isLossWithin(f.elapsed(ev)+failover)
 }

@@ -24,6 +24,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
+const soakEdges = 3
+
 const usualStreams = "rtmp@0,rtmp@1,rtsp@0,rtsp@1,rtmp@2:fat,rtmp@1:shift:push,rtmp@0+rtmp@1,rtmp@1+rtmp@0:shift," +
 	"rtsp@1+rtsp@2,rtmp@2+rtmp@0:push,srt@2,srt@1+srt@0:shift,rtmp@0|rtmp@1:shift,cam|cam,cam,cam,cam:shift:push," +
 	"cam+cam,httpts:shift,httpts+httpts,httpflv,cached,relayed" + originStreams
@@ -53,7 +55,7 @@ func TestSoak(t *testing.T) {
 	if *old != "" { // release 5 lacks these kinds
 		specs = strings.TrimSuffix(specs, originStreams)
 	}
-	b := newTestbed(t, 3, specs)
+	b := newTestbed(t, soakEdges, specs)
 	defer b.journal.report(t)
 	var baseline []usage
 	for _, e := range b.edges {

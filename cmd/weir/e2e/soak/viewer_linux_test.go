@@ -65,8 +65,9 @@ const (
 )
 
 const (
-	forever = 1000 * time.Hour
-	behind  = 15 * time.Second // where viewers of the past start
+	forever  = 1000 * time.Hour
+	behind   = 15 * time.Second // where viewers of the past start
+	patience = 40 * time.Second // of a viewer without video; longer than -splitter.reconnect-timeout
 )
 
 // A viewer reconnects whenever its session ends.
@@ -208,7 +209,6 @@ func (b *testbed) watch(v viewer, life time.Duration, play func(*session) error)
 
 // supervise returns when the viewer should leave. Unless it is stuck, it stays through a pause to measure it.
 func (s *session) supervise(life time.Duration) {
-	const patience = 40 * time.Second // longer than -splitter.reconnect-timeout
 	for proxy.Sleep(s.ctx, time.Second) {
 		frames, silence := s.progress()
 		isPlaying := frames > 0 && silence < maxPause
