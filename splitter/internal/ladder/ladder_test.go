@@ -629,6 +629,36 @@ func TestFirstRenditionFallsSilent(t *testing.T) {
 	})
 }
 
+// The variants of ts.m3u8 have the audio of their own time, although long GOPs make their window longer than its own.
+func TestJoinedRenditionHasAllAudio(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 133, phase: 11})
+		s.play(time.Minute)
+		entries := segmentEntry.FindAllStringSubmatch(s.playlist("video-2_with-original"), -1)
+		if len(entries) != len(s.segments("video-2")) {
+			t.Fatalf("%d segments have audio", len(entries))
+		}
+		var end uint64
+		for _, entry := range entries[:len(entries)-1] { // the last one may wait for its audio
+			file, err := mp4.DecodeFile(strings.NewReader(s.get(entry[3])))
+			proxytest.Must(t, err)
+			fragments := file.Segments[0].Fragments
+			for _, f := range fragments[1:] {
+				audio := f.Moof.Traf
+				if start := audio.Tfdt.BaseMediaDecodeTime(); end > 0 && start != end {
+					t.Errorf("the audio of %s goes on at %d, after %d", entry[3], start, end)
+				}
+				end = audio.Tfdt.BaseMediaDecodeTime() + audio.Trun.Duration(0)
+			}
+			video := fragments[0].Moof.Traf
+			videoEnd := rtp.Duration(int64(video.Tfdt.BaseMediaDecodeTime()+video.Trun.Duration(0)), 90000)
+			if off := rtp.Duration(int64(end), 8000) - videoEnd; off.Abs() > frameInterval {
+				t.Errorf("the audio of %s ends %v after its video", entry[3], off)
+			}
+		}
+	})
+}
+
 // Members can be replaced any number of times while the ladder plays.
 func TestReplacedMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

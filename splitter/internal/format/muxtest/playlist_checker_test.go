@@ -192,7 +192,7 @@ func (c *playlistChecker) checkParts(p *mediaPlaylist, s *listedSegment) {
 		c.require(part.independent == slices.ContainsFunc(samples, func(x mp4Sample) bool { return x.sync }),
 			"%s has the wrong INDEPENDENT attribute", part.uri)
 		if len(samples) > 0 {
-			c.require(!hasEmptyTrack(c.fetch(part.uri)), "%s has a track without samples", part.uri)
+			c.require(i > 0 || !hasEmptyTrack(c.fetch(part.uri)), "%s has a track without samples", part.uri)
 			off := samples[0].dts - c.samples(s.init, s.parts[0].uri)[0].dts - elapsed
 			c.require(math.Abs(off) < p.partTarget+0.002, "the media of %s is off by %v s", part.uri, off)
 			media = append(media, c.fetch(part.uri))

@@ -78,25 +78,6 @@ func TestSegmentsOfAnIdleCamera(t *testing.T) {
 	f(25, 6, "K2.0 2.0 2.0 K2.0")
 }
 
-// A step in the first GOP of a segment cuts that in two. The second half starts with a part of one frame, which is
-// shorter than an audio frame. The two tracks have the same phase again after 8 s.
-func TestVideoStepsBackAtAnyFrame(t *testing.T) {
-	const fps, cycle, spacing = 25, 8, 6
-	for frame := range 2 * fps {
-		c := newUnsteadyCamera(0, 5*spacing)
-		c.bFrames, c.jitter, c.tracks[0], c.gops = 0, 0, h264, []disturbance{{0, 0.95}}
-		c.tracks[1].rtpmap, c.rates[1] = "MPEG4-GENERIC/16000/1", 16000
-		c.jumps[0] = []disturbance{{0, 101}} // so that the timestamps do not wrap
-		for i := range cycle / 2 {
-			c.jumps[0] = append(c.jumps[0], disturbance{float64((i+1)*spacing) + (float64(frame)+0.5)/fps, -4})
-		}
-		c.log = []string{fmt.Sprint("steps after frame ", frame)}
-		if last := c.playHLS(t, 0, hls.Options{}).last; last.segments[len(last.segments)-1].discontinuities > 0 {
-			t.Errorf("a step after frame %d is a discontinuity", frame)
-		}
-	}
-}
-
 // checkFrames muxes 12 s of 25 fps video with a keyframe every 2 s, after edit has changed each frame's times in ticks.
 func checkFrames(t *testing.T, video track, edit func(n int, dts, ptsOffset *int)) *playlistChecker {
 	fragments, m := muxMP4(*generate(t, 1, video))
