@@ -45,7 +45,8 @@ func legacyIndex(h *playlist.HLS) ([]byte, error) {
 		if lacksFirstTrack || v.Audio != variants[0].Audio {
 			continue
 		}
-		entries = fmt.Appendf(entries, "#EXT-X-STREAM-INF:BANDWIDTH=%d,CODECS=%q", v.Bandwidth, strings.Join(codecs, ","))
+		entries = fmt.Appendf(entries, "#EXT-X-STREAM-INF:BANDWIDTH=%d,CODECS=%q",
+			v.Bandwidth, strings.Join(codecs, ","))
 		if v.Audio != "" && omitted == nil {
 			entries, isUsed[v.Audio] = fmt.Appendf(entries, ",AUDIO=%q", v.Audio), true
 		}

@@ -85,7 +85,9 @@ func awaitSegments(ctx context.Context, index []byte, get respondFunc) {
 }
 
 // segment converts a segment once, and keeps it for its max-age.
-func (c tsCache) segment(ctx context.Context, key string, s hlsts.Segment, packaged respondFunc) (*hls.Response, error) {
+func (c tsCache) segment(
+	ctx context.Context, key string, s hlsts.Segment, packaged respondFunc,
+) (*hls.Response, error) {
 	return c.files.Get(ctx, key, func(ctx context.Context) (*hls.Response, int64, error) {
 		source := tsSource{get: func(name string) (*hls.Response, error) { return packaged(ctx, name, nil) }}
 		a, err := source.convert(s, nil)
