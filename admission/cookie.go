@@ -35,11 +35,13 @@ func cookieFor(name string, v *proxy.Viewer, k playlist.Kind) *http.Cookie {
 	if v.IsHTTPS() { // allows playback with credentials from other sites
 		c.Secure, c.SameSite = true, http.SameSiteNoneMode
 	}
-	if len(name)+len(g.Token) > maxCookie || c.Valid() != nil {
+	if !fitsCookie(name, g.Token) || c.Valid() != nil {
 		return nil
 	}
 	return c
 }
+
+func fitsCookie(name, value string) bool { return len(name)+len(value) <= maxCookie }
 
 // cookiePath encodes a canonical path as browsers do in requests, because they match cookie paths as text. It stops
 // before a segment that a cookie cannot hold, which only widens the cookie's scope.

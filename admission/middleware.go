@@ -29,7 +29,7 @@ func newMiddleware(next proxy.Handler, o *Options, s *urlStreamIndex, watches fu
 	}
 	switch o.Carry {
 	case "cookie":
-		w.cookie = o.Cookie
+		w.cookie, w.tokenParam = o.Cookie, w.tokenParams[0]
 	case "query":
 		w.tokenParam = w.tokenParams[0]
 	}

@@ -63,15 +63,23 @@ func addTokenToMPD(manifest []byte, name, token string) []byte {
 const maxHLSBuffer, maxMPDBuffer = 1 << 20, 4 << 20
 
 // playlistToken returns the token to add to the URIs of the requested playlist, or "". A token is added only if it came
-// in the playlist's own URL.
+// in the playlist's own URL, and no cookie carries it.
 func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
-	if m.tokenParam == "" || !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
+	if m.tokenParam == "" {
 		return ""
 	}
 	g, ok := v.Grant.(*credentials.Grant)
-	if _, query, _ := strings.Cut(v.Target, "?"); !ok || g == nil || g.Token == "" {
+	if !ok || g == nil || g.Token == "" {
 		return ""
-	} else if shown, _ := credentials.TokenFromQuery(query, m.tokenParams, false); shown != g.Token {
+	}
+	if m.cookie != "" && fitsCookie(m.cookie, g.Token) {
+		return ""
+	}
+	if !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
+		return ""
+	}
+	_, query, _ := strings.Cut(v.Target, "?")
+	if shown, _ := credentials.TokenFromQuery(query, m.tokenParams, false); shown != g.Token {
 		return ""
 	}
 	return g.Token
@@ -136,7 +144,7 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 	if !i.wroteHeader {
 		i.WriteHeader(http.StatusOK)
 	}
-	if i.buffering && i.isMPD && len(i.buf)+len(b) > maxMPDBuffer {
+	if i.buffering && i.isMPD && len(i.buf)+len(b) > i.bufferLimit(maxMPDBuffer) {
 		i.buffering = false
 		i.Header().Add("Weir-Warning", "the MPD is too long to add the token to its URLs")
 		if _, err := i.ResponseWriter.Write(i.buf); err != nil {
@@ -146,8 +154,9 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 	if !i.buffering {
 		return i.ResponseWriter.Write(b)
 	}
-	for piece := range slices.Chunk(b, maxHLSBuffer/16) {
-		if !i.isMPD && len(i.buf)+len(piece) > maxHLSBuffer {
+	limit := i.bufferLimit(maxHLSBuffer)
+	for piece := range slices.Chunk(b, limit/16) {
+		if !i.isMPD && len(i.buf)+len(piece) > limit {
 			if err := i.spill(); err != nil {
 				return 0, err
 			}
@@ -155,6 +164,14 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 		i.buf = append(i.buf, piece...)
 	}
 	return len(b), nil
+}
+
+// bufferLimit lowers the size of the buffer for a long token, which the output repeats for every URI.
+func (i *playlistTokenInjector) bufferLimit(size int) int {
+	if len(i.token) > maxCookie {
+		return size / 64
+	}
+	return size
 }
 
 // spill sends the complete lines of the buffered HLS playlist.

@@ -185,3 +185,18 @@ type modeFunc http.HandlerFunc
 
 func (l modeFunc) ServeHTTP(w http.ResponseWriter, r *http.Request) { l(w, r) }
 func (modeFunc) ServeRTSP(context.Context, *proxy.RTSPConn)         {}
+
+func TestTokenThatFitsNoCookieIsAddedToURIs(t *testing.T) {
+	w := newMiddleware(modeFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("a.ts\n")) }),
+		&Options{Carry: "cookie", Cookie: "c"}, newStreamIndex(), neverPlaying)
+	for size, isInURIs := range map[int]bool{maxCookie - 1: false, maxCookie: true} {
+		token := strings.Repeat("x", size)
+		v := &proxy.Viewer{Target: "/a.m3u8?token=" + token, Grant: &credentials.Grant{Token: token, Path: "/"}}
+		rec := httptest.NewRecorder()
+		w.ServeHTTP(rec, httptest.NewRequest("GET", "/a.m3u8", nil).WithContext(proxy.WithViewer(t.Context(), v)))
+		hasCookie := rec.Header()["Set-Cookie"] != nil
+		if strings.Contains(rec.Body.String(), token) != isInURIs || hasCookie == isInURIs {
+			t.Errorf("a token of %d bytes: cookie %t, playlist %.20q", size, hasCookie, rec.Body)
+		}
+	}
+}
