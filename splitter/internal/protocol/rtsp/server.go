@@ -149,12 +149,19 @@ func (s *Server) ServeRTSP(ctx context.Context, rc *proxy.RTSPConn) {
 	}
 	out := newConnWriter(s, rc)
 	c := s.Sessions.NewConn(rc, out)
-	defer context.AfterFunc(ctx, func() {
+	ended := make(chan struct{})
+	stop := context.AfterFunc(ctx, func() {
+		defer close(ended)
 		defer proxy.Recover(s.cfg.Log, proxy.ScopeRTSP, out.fail)
 		sendVODByes(playersOf[*vodSession](c))
 		sendByes(playersOf[*liveSession](c))
 		c.End("session expired or node stopping")
-	})()
+	})
+	defer func() {
+		if !stop() {
+			<-ended
+		}
+	}()
 	c.Serve(ctx)
 	out.work.Wait()
 }
