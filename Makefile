@@ -88,11 +88,8 @@ PLAYING = $(addprefix ./cmd/weir/e2e/,media browser node) ./cmd/weir ./cmd/weir/
 TAGGED  = $(patsubst %/,./%,$(sort $(dir $(TAGGED_FILES))))
 TAGGED_FILES = $(shell grep -rl --include='*_test.go' '^//go:build e2e' */)
 TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c6- | paste -sd '|' -)
-# BATCHED are the encoder and failover tests that run again with reads batched from the first input on.
-BATCHED := EncodersPublish|BackupAtAnotherEdge|RTMP(Publishers|Backup|LateAudio)|FailoverLoses|OriginFailures
-# REALTIME are the tests in which ffmpeg must convert audio, video.js load parts, or a page of several players follow a
-# live window, in real time. None can beside a dozen other tests.
-REALTIME := Converted|VideoJS|TestBrowsers|SwitchLanguage
+# select has the arguments of go test for the tests with a tag; see deploy/tagged.sh.
+select = -run "$$(deploy/tagged.sh tests $(1))" $$(deploy/tagged.sh packages $(1))
 # CORE are the packages whose goroutines share the most state.
 CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
@@ -108,10 +105,9 @@ e2e: ## run the tests with real players, proxies and the last release
 	GOGC=400 $(GO) test -tags e2e -count 1 -run ProgramsBuild ./cmd/weir/e2e/node
 	$(GO) test -tags e2e ./cache # the tag adds players to its other tests
 	@$(GO) test -tags e2e -p 3 -run '^($(TAGGED_TESTS))$$' $(filter-out ./cache $(PLAYING) ./cmd/weir/e2e/%,$(TAGGED))
-	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m -skip '$(REALTIME)' $(PLAYING)
-	$(GO) test -tags e2e -p 1 -parallel 2 -run '$(REALTIME)' ./cmd/weir/e2e/media ./cmd/weir/e2e/browser
-	WEIR_SPLITTER_BATCH_FROM=1 $(GO) test -tags e2e -count 1 -p 3 -parallel 4 -run '$(BATCHED)' \
-		./cmd/weir ./cmd/weir/e2e/media ./cmd/weir/e2e/failover
+	$(GO) test -tags e2e -p 3 -parallel 4 -timeout 20m -skip "$$(deploy/tagged.sh tests realtime)" $(PLAYING)
+	$(GO) test -tags e2e -p 1 -parallel 2 $(call select,realtime)
+	WEIR_SPLITTER_BATCH_FROM=1 $(GO) test -tags e2e -count 1 -p 3 -parallel 4 $(call select,batched)
 
 # No goroutine outlives its test, so the race detector need not wait a second at the end of each package. The
 # tests with the most data are left to make race.

@@ -118,11 +118,11 @@ part_portable() {
 # This repeats tier 2, so it is not verbose: the tests of other parts are skipped. The same tests run alone there.
 part_race() {
 	export CGO_ENABLED=1
-	local realtime=$(sed -n 's/^REALTIME := //p' Makefile)
+	local realtime=$(deploy/tagged.sh tests realtime)
 	go list -race -tags e2e -export -test -deps ./... >/dev/null
 	run -v=false -race -run ProgramsBuild $e2e/node
 	run -v=false -race -p 2 -parallel 3 -skip "$realtime" ./...
-	run -v=false -race -parallel 1 -run "$realtime" $e2e/{media,browser} ./splitter/internal/{derive,remux}
+	run -v=false -race -parallel 1 -run "$realtime" $(deploy/tagged.sh packages realtime)
 }
 
 part_releases() {

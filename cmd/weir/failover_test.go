@@ -31,6 +31,8 @@ const (
 
 // Wherever in a GOP a source fails, video resumes at a keyframe, and the timestamps of each track step forward by no
 // more than the pause in docs/reference/performance.md#failover.
+//
+//e2e:batched
 func TestFailoverLosesNoMoreThanDocumented(t *testing.T) {
 	t.Parallel()
 	f := func(name string, start func(*testing.T, replicaPair) proxy.Mode, fail func(*replica), limit time.Duration) {

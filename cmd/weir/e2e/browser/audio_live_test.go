@@ -26,6 +26,7 @@ const hearsBeep = `(() => {
 	return peak > -60 && Math.abs(levels.indexOf(peak) * 24000 / 1024 - 1000) < 30;
 })()`
 
+//e2e:realtime
 func TestConvertedLiveAudioPlays(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
@@ -48,6 +49,8 @@ func TestConvertedLiveAudioPlays(t *testing.T) {
 }
 
 // Chromium publishes a tone in Opus, which is pushed to nginx-rtmp, and plays what is pulled back from there.
+//
+//e2e:realtime
 func TestConvertedOpusReachesAPlatform(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
@@ -74,6 +77,7 @@ func TestConvertedOpusReachesAPlatform(t *testing.T) {
 	openTab(t, back+"/back/", webrtcFlags...).waitUntil(hearsBeep)
 }
 
+//e2e:realtime
 func TestPageSaysWhyLiveAudioIsNotConverted(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()

@@ -60,6 +60,8 @@ func TestLiveHLSPlays(t *testing.T) {
 }
 
 // video.js decodes the video and the audio of a stream and of a ladder, over several segments.
+//
+//e2e:realtime
 func TestVideoJSPlays(t *testing.T) {
 	needBrowser(t, "video.min.js")
 	t.Parallel()

@@ -28,6 +28,8 @@ var playerDir = harness.RepoPath("build/players")
 const browserTimeout = 2 * proxytest.Timeout
 
 // hls.js and dash.js play live and VOD streams through the cache, all at once, from a cross-origin page.
+//
+//e2e:realtime
 func TestBrowsers(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t)

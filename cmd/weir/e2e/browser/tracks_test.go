@@ -91,6 +91,8 @@ func (r trackReport) shows(language string) bool {
 }
 
 // Players switch the language of audio and subtitles, and show the subtitles on time, live and as VOD.
+//
+//e2e:realtime
 func TestPlayersSwitchLanguage(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	needBrowser(t, "shaka-player.compiled.js")

@@ -71,6 +71,8 @@ func TestVODPageKeepsASeekOnASlowCPU(t *testing.T) {
 }
 
 // The page plays the dialog of a film with AC-3 after a seek, and goes on without it when the conversion fails.
+//
+//e2e:realtime
 func TestVODPagePlaysConvertedAudio(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
@@ -101,6 +103,7 @@ func TestVODPagePlaysConvertedAudio(t *testing.T) {
 	await(`return v.currentTime > 50.5 && document.getElementById('conversion').textContent.includes('has failed')`)
 }
 
+//e2e:realtime
 func TestVODPagePlaysConvertedAudioWithoutVideo(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()

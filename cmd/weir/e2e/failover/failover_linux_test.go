@@ -11,6 +11,8 @@ import (
 
 // One of two origins is repeatedly killed, frozen or disconnected, and viewers of every kind continue. With
 // -originkills 20, the test uses the documented number of viewers and enforces wall-clock limits.
+//
+//e2e:batched
 func TestViewersSurviveOriginFailures(t *testing.T) {
 	t.Parallel() // mostly idle
 	c := viewerMix{

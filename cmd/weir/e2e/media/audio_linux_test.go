@@ -65,6 +65,7 @@ func awaitText(t *testing.T, url, status, text string) {
 	})
 }
 
+//e2e:realtime
 func TestAudioIsConverted(t *testing.T) {
 	t.Parallel()
 	e := harness.StartFleet(t, 1, "-publish=/in/", "-abr=/abr=/in/ladder,/in/other",
@@ -88,6 +89,7 @@ func TestAudioIsConverted(t *testing.T) {
 	}
 }
 
+//e2e:realtime
 func TestAudioIsConvertedOncePerCluster(t *testing.T) {
 	t.Parallel()
 	fleet := harness.StartFleet(t, 2, "-publish", "/in/", "-admission.shed-cpu=0")
@@ -119,6 +121,7 @@ func TestAudioIsConvertedOncePerCluster(t *testing.T) {
 	wantLipSync(t, first.HTTP+"/in/tv/live.mp4", source)
 }
 
+//e2e:realtime
 func TestPushHasConvertedOrOriginalAudio(t *testing.T) {
 	t.Parallel()
 	nginx, weir := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
@@ -147,6 +150,7 @@ func TestPushHasConvertedOrOriginalAudio(t *testing.T) {
 	}
 }
 
+//e2e:realtime
 func TestAudioThatCannotBeConverted(t *testing.T) {
 	t.Parallel()
 	for program, reason := range map[string]string{"/none": "was not found", "false": "has crashed"} {

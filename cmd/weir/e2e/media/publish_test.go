@@ -88,6 +88,8 @@ func (e publishEdge) describe(t testing.TB, path string) string {
 }
 
 // ffmpeg and GStreamer publish over each transport, and their video and audio come out as RTSP and MP4.
+//
+//e2e:batched
 func TestEncodersPublishOverRTSP(t *testing.T) {
 	t.Parallel()
 	harness.NeedPlayer(t, "gst-launch-1.0")
@@ -244,6 +246,8 @@ func TestPublisherWinsOverOrigins(t *testing.T) {
 }
 
 // The primary and the backup publish at two edges, and viewers at those and a third stay through every switch.
+//
+//e2e:batched
 func TestBackupAtAnotherEdge(t *testing.T) {
 	t.Parallel()
 	key, seed := proxytest.File(t, "key", []byte(strings.Repeat("ab", 32))), proxytest.Host()+harness.GossipPort

@@ -35,6 +35,7 @@ func loopWithFFmpeg(program, file, url string, more ...string) *exec.Cmd {
 	return exec.Command(program, append(append(args, more...), "-f", "flv", url)...)
 }
 
+//e2e:batched
 func TestRTMPPublishers(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -71,6 +72,8 @@ func TestRTMPPublishers(t *testing.T) {
 }
 
 // An RTMP viewer stays, with rising timestamps, when the primary encoder is killed and when its successor freezes.
+//
+//e2e:batched
 func TestRTMPBackup(t *testing.T) {
 	t.Parallel()
 	flags, _ := rtmpFlags(t)
@@ -114,6 +117,8 @@ func TestRTMPBackup(t *testing.T) {
 }
 
 // Audio that starts late joins the stream, and the encoder stays connected.
+//
+//e2e:batched
 func TestRTMPLateAudio(t *testing.T) {
 	t.Parallel()
 	flags, _ := rtmpFlags(t)

@@ -137,6 +137,8 @@ func TestSRTOverLossyLinks(t *testing.T) {
 
 // libsrt publishes at one edge and plays at another, where GStreamer is the backup. The primary outlasts the start of
 // a drain, and the viewer continues with the backup once it is gone.
+//
+//e2e:batched
 func TestSRTBackupAtAnotherEdge(t *testing.T) {
 	t.Parallel()
 	harness.NeedPlayer(t, "gst-launch-1.0")

@@ -30,6 +30,7 @@ const (
 	centerOnly = " -af pan=5.1(side)|FC=c0"
 )
 
+//e2e:realtime
 func TestFilesAreConvertedBySegment(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -48,6 +49,7 @@ func TestFilesAreConvertedBySegment(t *testing.T) {
 	}
 }
 
+//e2e:realtime
 func TestFilesWithoutVideoAreConverted(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -75,6 +77,7 @@ func TestFilesWithoutVideoAreConverted(t *testing.T) {
 	}
 }
 
+//e2e:realtime
 func TestThePastIsConvertedBySegment(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
@@ -94,6 +97,7 @@ func TestThePastIsConvertedBySegment(t *testing.T) {
 	checkTone(t, audioInVariant(t, "http://"+n.Front.HTTPAddr().String()+"/tv/", "rewind.ts.m3u8"))
 }
 
+//e2e:realtime
 func TestThePastOfRawAudioIsConverted(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
