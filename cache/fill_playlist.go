@@ -168,13 +168,12 @@ func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
 		return
 	}
 	isPrivate := httpguts.HeaderValuesContainsToken(res.Header["Cache-Control"], "private")
-	isNoStore := rules.DirectivesOf(res.Header).NoStore
-	if !isPrivate && !isNoStore {
+	if !isPrivate && !rules.DirectivesOf(res.Header).NoStore {
 		return
 	}
 	switch info := v.peekManifest(res); {
 	case info == nil:
-	case isNoStore && !v.isIdentified(res, isPrivate):
+	case !v.isIdentified(res, isPrivate):
 		m := &objectMetadata{Path: keys.NameOf(v.req.URL.Path, v.req.URL.RawPath), Query: v.key.Query, Class: info.Class}
 		m.Key = v.key.ID
 		v.c.trackPlaylist(m, info, nil)

@@ -89,6 +89,20 @@ func TestRestartBehindANoStorePlaylist(t *testing.T) {
 	})
 }
 
+func TestReencodingUnderAnotherQuery(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		o := &webRoot{}
+		r := startCache(t, o.ServeHTTP, noPrefetch)
+		for i, tags := range []string{"", "#EXT-X-KEY:METHOD=AES-128,URI=\"k\"\n"} {
+			o.put("/1.ts", fmt.Sprint(i))
+			o.put("/i.m3u8", numberedPlaylist(0, tags)+endList)
+			r.get(fmt.Sprint("/i.m3u8?v=", i))
+			r.expect(r.get("/1.ts"), 200, fmt.Sprint(i), "")
+			pass(time.Minute)
+		}
+	})
+}
+
 func TestRestartThatIsHardToSee(t *testing.T) {
 	for _, c := range []struct {
 		directives, before string

@@ -104,11 +104,15 @@ func (s *StreamTracker) track(name string, m *PlaylistSummary, wasLive bool, now
 	s.streams.Remove(name)
 	t := newStream(name, now)
 	t.wasLive = wasLive || m.Class.IsLive()
+	isReencoded := s.isReencoded(t, m)
 	s.streams.Add(name, t)
 	c.Listed, _ = s.setNewest(t, m, now)
 	c.Ranges = m.ranges
 	if m.Turn != "" { // after a discontinuity, a cached init segment may be outdated
 		c.Stale = m.Inits
+	}
+	if isReencoded {
+		c.Stale = c.Listed
 	}
 	return c
 }

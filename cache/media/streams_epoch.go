@@ -197,3 +197,18 @@ func (t *trackedStream) rewrittenURIs(m *PlaylistSummary, now time.Time) []keys.
 	}
 	return m.Pieces
 }
+
+// isReencoded reports whether a VOD playlist that is new to the tracker gives its segments other durations or another
+// encryption than it did under a different query, such as ?v=1.
+func (s *StreamTracker) isReencoded(t *trackedStream, m *PlaylistSummary) bool {
+	if m.Class != VODPlaylist || len(m.Segments) == 0 {
+		return false
+	}
+	other, number := s.find(t.indexKey(m.Segments[0]))
+	if other == nil || number != m.First || TrimQuery(other.name) != TrimQuery(t.name) {
+		return false
+	}
+	old := other.newest
+	differs := m.contradicts(old) || len(m.encryptionKeys) != len(old.encryptionKeys)
+	return differs && m.Last == old.Last // another length suggests a clip, or a viewer's own ads
+}
