@@ -130,6 +130,7 @@ var remedies = map[string]string{
 	"InvalidToken":                 "AWS_SESSION_TOKEN",
 	"RequestTimeTooSkewed":         "the clock of the edge",
 	"AuthorizationHeaderMalformed": "the region",
+	"NoSuchBucket":                 "the name of the bucket",
 	"PermanentRedirect":            "the region in the host name",
 }
 
@@ -150,7 +151,8 @@ func (b *Bucket) Check(res *http.Response) error {
 	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
 	res.Header.Set("Content-Length", "0")
 	res.Header.Del("Content-Encoding")
-	if remedies[code] == "" {
+	isViewersChoice := code == "NoSuchBucket" && b.prefix == "/"
+	if remedies[code] == "" || isViewersChoice {
 		return nil
 	}
 	r := b.rejection.Load()

@@ -169,11 +169,18 @@ func redact(s string) string {
 		return s
 	}
 	u, err := url.Parse(target)
-	if err != nil {
+	if err != nil || mayHidePassword(u) {
 		return at + "=***"
 	}
 	return at + "=" + strings.ReplaceAll(proxy.Redact(u), "%2A", "*")
 }
+
+// mayHidePassword reports whether the port and path of u may really be a password with an unescaped slash.
+func mayHidePassword(u *url.URL) bool {
+	return u.User == nil && strings.Contains(u.Host, ":") && strings.Contains(u.EscapedPath(), "@")
+}
+
+var errUserinfo = errors.New("not a URL (in a user name or password, write / ? # and @ as %2F %3F %23 and %40)")
 
 // A mount maps a path, or a path pattern, to source URLs. It is one value of -vod.
 type mount struct {
@@ -338,6 +345,8 @@ func checkURL(s string) error {
 		return errors.New("the URL is missing")
 	case err != nil && !strings.Contains(s, "://"): // url.Parse takes the host of 10.0.0.7:80/a.mp4 for a scheme
 		return errScheme
+	case strings.Contains(s, "@") && (err != nil || strings.HasSuffix(u.Host, ":")):
+		return errUserinfo
 	case err != nil || strings.ContainsAny(s, "{}"):
 		return errors.New("not a URL")
 	case u.Host == "" && u.Scheme == "" && strings.HasPrefix(u.Path, "/") && u.RawQuery == "":

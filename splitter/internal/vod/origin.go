@@ -41,6 +41,9 @@ func (a *originAccess) configure(at string) error {
 	if err != nil || u.Host == "" {
 		return errors.New("s3, proxy: only for a URL with a host; a path has the options of its -origin")
 	}
+	if mayHidePassword(u) {
+		return errUserinfo
+	}
 	u.Path = "" // a playlist may reference any file on its server
 	if a.region != nil {
 		if a.bucket, err = s3.New(u, *a.region); err != nil {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 	"time"
 
@@ -47,5 +48,14 @@ func TestObjectStoreBehindAProxy(t *testing.T) {
 	}
 	if r := proxy.Refused(get("/busy", 0)); r.Reason != proxy.OriginDown || r.RetryAfter != 7*time.Second {
 		t.Errorf("429: %v, retry after %v", r, r.RetryAfter)
+	}
+}
+
+func TestSecretWithASlashIsNotPrinted(t *testing.T) {
+	for _, secret := range []string{"/Secr3t", "12/Secr3t", "a/Secr3t"} {
+		o := Options{Titles: []string{"/*=http://KEY:" + secret + "@store.invalid/films/*.mp4#s3=auto"}}
+		if err := o.Validate(); !errors.Is(err, errUserinfo) || strings.Contains(err.Error(), "Secr3t") {
+			t.Errorf("%s: %v", secret, err)
+		}
 	}
 }
