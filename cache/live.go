@@ -192,6 +192,9 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}
 	c.markStale(ch.Stale, host, now)
+	if age, ok := m.fileAge(); ok && age < 2*info.Duration() { // it is being written, so it has not merely stalled
+		c.markStale(ch.Suspect, host, now)
+	}
 	for file, list := range ch.Ranges {
 		c.onListedRanges(m, c.idOf(file, host), list)
 	}

@@ -89,6 +89,21 @@ func TestRestartBehindANoStorePlaylist(t *testing.T) {
 	})
 }
 
+// The new playlist equals the old one, since no viewer has seen it while it was shorter.
+func TestRestartWithoutViewers(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		o := &webRoot{}
+		r := startCache(t, o.ServeHTTP, noPrefetch)
+		for _, broadcast := range []string{"old", "new"} {
+			o.put("/1.ts", broadcast)
+			o.put("/i.m3u8", numberedPlaylist(0, ""))
+			r.get("/i.m3u8")
+			r.expect(r.get("/1.ts"), 200, broadcast, "")
+			pass(15 * time.Second)
+		}
+	})
+}
+
 func TestReencodingUnderAnotherQuery(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := &webRoot{}

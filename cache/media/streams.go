@@ -40,6 +40,7 @@ type playlistChange struct {
 	Next      []keys.RequestTarget // URIs to prefetch, newest last; empty if the stream has no recent viewers
 	Restarted bool                 // the stream has restarted
 	Stale     []keys.RequestTarget // URIs or directories whose content a restart or name reuse may have changed
+	Suspect   []keys.RequestTarget // URIs that a restart may have changed while the playlist was not fetched
 	Ranges    rangesByFile         // newly listed byte ranges
 }
 
@@ -69,6 +70,7 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 	if !ok || t.newest.hasSequenceNumbers() != m.hasSequenceNumbers() {
 		return s.track(name, m, ok && t.wasLive, now)
 	}
+	mayHaveRestarted := t.mayHaveRestarted(m, now)
 	t.fetched, t.wasLive = now, t.wasLive || m.Class.IsLive()
 	switch t.compare(m, now) {
 	case lateVersion:
@@ -79,6 +81,9 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 	c := playlistChange{Stale: append(s.reusedURIs(t, m), t.rewrittenURIs(m, now)...)}
 	if m.Live() && !t.newest.Live() { // a new broadcast can look like the one that has ended
 		c.Stale = append(c.Stale, t.uris()...)
+	}
+	if mayHaveRestarted {
+		c.Suspect = m.Segments
 	}
 	if t.isWatched(now) {
 		c.Next = t.toPrefetch(m)

@@ -212,3 +212,13 @@ func (s *StreamTracker) isReencoded(t *trackedStream, m *PlaylistSummary) bool {
 	differs := m.contradicts(old) || len(m.encryptionKeys) != len(old.encryptionKeys)
 	return differs && m.Last == old.Last // another length suggests a clip, or a viewer's own ads
 }
+
+// mayHaveRestarted reports whether an encoder has had the time since the last fetch to start over and reach the end of
+// m, whereas one that kept running would be further. Segments are assumed to last half of the target duration or more.
+func (t *trackedStream) mayHaveRestarted(m *PlaylistSummary, now time.Time) bool {
+	if !m.Live() || !t.newest.Live() {
+		return false
+	}
+	elapsed := now.Sub(t.fetched).Seconds() / m.Duration().Seconds() // in target durations
+	return elapsed >= float64(m.Last)/2 && elapsed > float64(m.Last-t.newest.Last)+1.5
+}
