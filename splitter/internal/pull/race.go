@@ -197,8 +197,7 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 	defer repeat.Stop()
 	for searched != nil || r.isOpen() {
 		isSilent := searched == nil && !proxy.IsClosed(r.decided) && time.Since(began) >= silenceDelay
-		mayGiveUp := !r.sup.hasPlayed && r.describing.Load() == 0
-		if isSilent && mayGiveUp && !r.sup.feed.NoteSilence() {
+		if isSilent && r.describing.Load() == 0 && !r.sup.outwaitsSilence() {
 			return true
 		}
 		select {
@@ -214,6 +213,14 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 		}
 	}
 	return false
+}
+
+// outwaitsSilence reports whether viewers gain from waiting for silent origins. It refuses the tentative ones.
+func (p *reconnectSupervisor) outwaitsSilence() bool {
+	if p.hasPlayed {
+		return !p.hasEncoderChanged()
+	}
+	return p.feed.NoteSilence()
 }
 
 // isOpen reports whether a session still waits for the stream, and no origin has said where that is.

@@ -105,8 +105,7 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*upstreamSession, err
 		p.mismatched, p.mismatchedAt = append(p.mismatched, conn.link.Origin), time.Now()
 		conn, err = p.describe(ctx)
 	}
-	if err != nil && ctx.Err() == nil && len(p.mismatched) > 0 &&
-		(p.hasBackups() || !p.hasAlternative(p.mismatched...)) {
+	if err != nil && ctx.Err() == nil && p.isMismatchFinal(err) {
 		return nil, p.mismatch
 	}
 	if err != nil {
@@ -118,6 +117,26 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*upstreamSession, err
 		return nil, err
 	}
 	return conn, nil
+}
+
+// isMismatchFinal reports whether only origins with different tracks are left, given the error of the others.
+func (p *reconnectSupervisor) isMismatchFinal(err error) bool {
+	switch {
+	case len(p.mismatched) == 0:
+		return false
+	case p.hasEncoderChanged() && proxy.Refused(err).Reason == proxy.NotFound:
+		return true
+	}
+	return p.hasBackups() || !p.hasAlternative(p.mismatched...)
+}
+
+// hasEncoderChanged reports whether the lost stream is back with different tracks: at its origin, or among origins
+// between which encoders move.
+func (p *reconnectSupervisor) hasEncoderChanged() bool {
+	if p.outage.tries == 0 || p.mismatchedAt.Before(p.outage.since) {
+		return false
+	}
+	return slices.Contains(p.mismatched, p.outage.origin) || p.mayUseRTMP() || p.feed.IsResponse()
 }
 
 // The schedule of reconnects.

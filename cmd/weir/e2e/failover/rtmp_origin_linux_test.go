@@ -31,9 +31,10 @@ func startNginxOrigin(t *testing.T) nginxOrigin {
 }
 
 // publish starts the encoder of /live/a, and returns once the origin has the stream.
-func (o nginxOrigin) publish(t *testing.T) *proxytest.Process {
-	encoder := proxytest.Start(t, exec.Command("ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1",
-		"-i", harness.ClipPath(), "-c", "copy", "-f", "flv", "rtmp://"+o.addr+"/live/a"))
+func (o nginxOrigin) publish(t *testing.T, options ...string) *proxytest.Process {
+	args := []string{"-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", harness.ClipPath(), "-c", "copy"}
+	args = append(append(args, options...), "-f", "flv", "rtmp://"+o.addr+"/live/a")
+	encoder := proxytest.Start(t, exec.Command("ffmpeg", args...))
 	viewer := harness.DialRTMP(t, o.addr, "play", "a")
 	defer viewer.Conn.Close()
 	viewer.Frame(t)
@@ -76,6 +77,21 @@ func TestViewersFollowAStreamBetweenRTMPOrigins(t *testing.T) {
 	encoder.Kill()
 	a.publish(t)
 	wantPullFrom(a)
+}
+
+// The edge does not wait for the old tracks at an origin that has never had the stream.
+func TestTracksChangeAtAnRTMPOrigin(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
+	t.Parallel()
+	o := startNginxOrigin(t)
+	edge := harness.StartFleet(t, 1, "-admission.shed-cpu=0", "-splitter.reconnect-timeout=10m",
+		"-origin=rtmp://"+o.addr, "-origin=rtmp://"+startNginxOrigin(t).addr).Edges[0]
+	encoder := o.publish(t)
+	viewer := edgetest.Watch(t, edge.RTSP+"/live/a", "tcp")
+	encoder.Kill()
+	o.publish(t, "-c:a", "aac", "-ar", "11025")
+	proxytest.WaitFor(t, "the viewer to be disconnected", func() bool { return viewer.Err() != nil })
+	edgetest.WaitForPackets(t, []*edgetest.Watcher{edgetest.Watch(t, edge.RTSP+"/live/a", "tcp")}, 1, 1)
 }
 
 func TestAgentAnnouncesAnRTMPOrigin(t *testing.T) {
