@@ -204,7 +204,8 @@ func TestForwardsEveryProtocolInSecret(t *testing.T) {
 	e.edge.Signal(os.Interrupt)
 	proxytest.Must(t, e.edge.Wait())
 	log, _ := os.ReadFile(e.log)
-	if bytes.Contains(log, []byte("secret-")) || !bytes.Contains(log, []byte(`"PUBLISH","path":"/live/…","status":403`)) {
+	const refusal = `"PUBLISH","path":"/live/…","status":403`
+	if bytes.Contains(log, []byte("secret-")) || !bytes.Contains(log, []byte(refusal)) {
 		t.Error("the logs have a stream's name, or lack its refusal")
 	}
 	pool.mu.Lock()
