@@ -264,6 +264,10 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		}
 		buf = appendChunks(buf, t, c.stream, c.chunkSize)
 	}
+	ordered := interleaver{write: write}
+	if from.fanout != nil && len(from.Tracks()) > 1 {
+		write = ordered.add
+	}
 	if from.isSilenced {
 		write = flv.WithSilence(write)
 	}
@@ -303,7 +307,13 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		from.push.Sent(len(buf))
 		return send(buf)
 	}
-	return v.Stream(ctx, from.Start(ctx))
+	err := v.Stream(ctx, from.Start(ctx))
+	if err == nil && len(ordered.held) > 0 {
+		buf = nil
+		ordered.flush()
+		return send(buf)
+	}
+	return err
 }
 
 func (c *client) writeBurst(chunks []byte) error {
