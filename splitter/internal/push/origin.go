@@ -24,6 +24,8 @@ const (
 	// refusalTimeout is how long after the first frame a disconnect may be a refusal. Some servers confirm a stream
 	// before they check its key.
 	refusalTimeout = 5 * time.Second
+	// busyTimeout is how long an origin may keep a name for a connection that has broken. SRS takes up to 10 s.
+	busyTimeout = 15 * time.Second
 	// healthInterval is how often a push checks whether its origin counts as dead. Writes to one that hangs succeed
 	// until the socket buffers are full.
 	healthInterval = time.Second
@@ -76,6 +78,8 @@ type OriginTarget struct {
 	current  atomic.Pointer[originConn] // nil between connections
 	withdraw func()                     // its placement
 	failed   string                     // an origin that has just stopped responding, or ""
+	lost     string                     // the last origin that had the stream beyond refusalTimeout
+	lostAt   time.Time
 }
 
 // An originConn is a session with its link.
@@ -211,7 +215,10 @@ func (t *OriginTarget) explainDisconnect(ctx context.Context, origin string, err
 		return err
 	}
 	c.close()
-	return Rejection(proxy.Forbidden, "it has closed the connection; check the stream key")
+	if origin == t.lost && time.Since(t.lostAt) < busyTimeout {
+		return Rejection(proxy.AlreadyPublished, "it may still have the previous connection")
+	}
+	return Rejection(proxy.Forbidden, "it has closed the connection; the key may be wrong, or the name in use")
 }
 
 // Send implements Target for one connection. The next call continues at another origin if necessary.
@@ -222,6 +229,10 @@ func (t *OriginTarget) Send(ctx context.Context, f *live.Feed, p *Push) error {
 	origin, began := t.Origin(), time.Now()
 	next, err := t.sendOn(ctx, t.current.Load(), f, p)
 	t.replace(next)
+	isEarly := time.Since(began) < refusalTimeout
+	if !isEarly {
+		t.lost, t.lostAt = origin, time.Now()
+	}
 	switch {
 	case err == nil, errors.Is(err, ErrMoved):
 		return err
@@ -229,7 +240,7 @@ func (t *OriginTarget) Send(ctx context.Context, f *live.Feed, p *Push) error {
 		return ErrMoved
 	case errors.Is(err, errOriginGone), errors.Is(err, os.ErrDeadlineExceeded):
 		t.failed = origin
-	case time.Since(began) < refusalTimeout:
+	case isEarly:
 		err = t.explainDisconnect(ctx, origin, err)
 	}
 	return fmt.Errorf("origin %s: %w", origin, err)

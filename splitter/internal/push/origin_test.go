@@ -96,6 +96,22 @@ func TestOriginTargetTellsRefusalsFromFailures(t *testing.T) {
 	}
 }
 
+// SRS closes a connection without a status, both for a wrong key and for a name that is in use.
+func TestOriginMayBeBusyAfterABrokenConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		origin := &faultyOrigin{lifetime: time.Minute}
+		pair := originPair{byName: map[string]*faultyOrigin{"a": origin}}
+		target := &OriginTarget{Upstream: pair, Connect: pair.connect, Placements: NewPlacements(proxy.Neighbors{})}
+		origin.refusal = target.Send(t.Context(), nil, New(Config{Log: zap.NewNop()}, "/a", target))
+		for _, want := range []proxy.Reason{proxy.AlreadyPublished, proxy.Forbidden} {
+			if err := target.Open(t.Context()); proxytest.ReasonOf(err) != want {
+				t.Errorf("got %v, want %s", err, want)
+			}
+			proxy.Sleep(t.Context(), busyTimeout)
+		}
+	})
+}
+
 func TestAnonymousEncoderLacksTheLoginOfTheEdge(t *testing.T) {
 	link := &proxy.Link{URL: &url.URL{Host: "h", User: url.UserPassword("edge", "x")}}
 	for want, target := range map[string]*OriginTarget{
