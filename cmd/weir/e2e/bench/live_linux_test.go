@@ -51,7 +51,7 @@ var liveRows = []liveRow{
 	{"flv-pairs", 200, 200, "flv", 6 * time.Second, 3 * time.Second},
 	{"hls-pairs", 200, 200, "hls", 6 * time.Second, 7 * time.Second},
 	{pullsRow, 200, 1000, "rtmp", time.Second, 4 * time.Second},
-	{forwardsRow, 200, 200, "rtmp", 3 * time.Second, time.Second},
+	{forwardsRow, 200, 200, "rtmp", 6 * time.Second, 3 * time.Second},
 }
 
 // liveBars limits the CPU of some rows, relative to nginx-rtmp.
