@@ -10,6 +10,7 @@
 package radio
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"sync/atomic"
@@ -74,6 +75,9 @@ const (
 // A Packager turns the audio of one flow into chunks. WriteFrame and Close must not be called concurrently. The other
 // methods are safe for concurrent use.
 type Packager struct {
+	// MaxChunk, unless it is 0, replaces the longest duration of a chunk. Set it before the first frame.
+	MaxChunk time.Duration
+
 	track      media.Track
 	nowPlaying func() string
 	ogg        *oggWriter // nil for other formats
@@ -142,7 +146,7 @@ func (p *Packager) WriteFrame(f *media.Frame) {
 	// p.end is the duration published so far. A chunk ends at a quarter of that, so chunks grow from one frame to
 	// chunkDuration. Audio then starts at once even if the flow has no history, and the wait for the next chunk is
 	// short compared with the audio that precedes it.
-	if p.duration >= min(chunkDuration, p.end/4) || len(p.data) >= maxChunkSize {
+	if p.duration >= min(cmp.Or(p.MaxChunk, chunkDuration), p.end/4) || len(p.data) >= maxChunkSize {
 		p.publish()
 	}
 }

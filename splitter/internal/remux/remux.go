@@ -138,6 +138,10 @@ func newTSPackager(tracks []media.Track) (*mpegts.Packager, error) {
 	return p, err
 }
 
+// responseChunk is how much audio the listeners of an origin's mount get at once. The first ones may have no burst to
+// bridge a longer wait.
+const responseChunk = 250 * time.Millisecond
+
 func audioKinds() map[string]*Kind[*radio.Packager] {
 	kinds := map[string]*Kind[*radio.Packager]{}
 	for ext, audio := range radio.Formats {
@@ -145,7 +149,11 @@ func audioKinds() map[string]*Kind[*radio.Packager] {
 			name: "the " + ext + " stream", kind: media.Audio, newReader: (*flow.Flow).NewHistoryReader,
 			newPackager: func(f *live.Feed, tracks []media.Track) (*radio.Packager, error) {
 				src, _ := f.Elementary()
-				return radio.NewPackager(tracks, audio, src.Title)
+				p, err := radio.NewPackager(tracks, audio, src.Title)
+				if err == nil && f.IsResponse() {
+					p.MaxChunk = responseChunk
+				}
+				return p, err
 			},
 		})
 	}

@@ -272,8 +272,8 @@ func TestSlowFileIsNotShared(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests.Add(1)
 		w.Header().Set("Content-Type", "video/mp2t")
-		w.Write(file[:8000])
-		for piece := range slices.Chunk(file[8000:], 100) {
+		w.Write(file[:len(file)/2])
+		for piece := range slices.Chunk(file[len(file)/2:], 100) {
 			w.Write(piece)
 			w.(http.Flusher).Flush()
 			if requests.Load() < 3 { // until the second probe

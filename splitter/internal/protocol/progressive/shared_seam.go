@@ -18,6 +18,8 @@ type seam interface {
 	// cut returns the size of the packet or tag at the start of b, or 0 if it is incomplete. An anchor is a unit that
 	// seek can recognize. ok is false if a feed would not carry the unit.
 	cut(b []byte) (size int, isAnchor, ok bool)
+	// isJoinable reports whether the units so far show that viewers can start in midstream.
+	isJoinable() bool
 	// attach starts to follow the feed's output.
 	attach(ctx context.Context, f *live.Feed) (detach func(), err error)
 	// seek waits for the anchor in that output, and reports whether it has come.
@@ -41,6 +43,9 @@ func newSeam(first byte) seam {
 
 // A tsSeam is the seam of MPEG-TS. Its anchors are the starts of PES packets, which differ in their PTS.
 type tsSeam struct {
+	anchors    int
+	repeatsPAT bool // SRS sends its tables only at the start of a response
+
 	packager *mpegts.Packager
 	burst    *mpegts.PacketBurst
 	rest     []byte // of burst, after the anchor
@@ -48,12 +53,23 @@ type tsSeam struct {
 
 func (*tsSeam) handler(s *server) feedHandler { return s.serveTS }
 
-func (*tsSeam) cut(b []byte) (size int, isAnchor, ok bool) {
+// startAnchors is how many PES packets count as the start, during which an origin may still add a track to its tables.
+const startAnchors = 20
+
+func (s *tsSeam) isJoinable() bool { return s.repeatsPAT }
+
+func (s *tsSeam) cut(b []byte) (size int, isAnchor, ok bool) {
 	if len(b) < tsrtp.PacketSize {
 		return 0, false, true
 	}
 	p := b[:tsrtp.PacketSize]
-	return len(p), codec.TSStartsUnit(p) && bytes.HasPrefix(codec.TSPayload(p), []byte{0, 0, 1}), p[0] == tsrtp.SyncByte
+	isAnchor = codec.TSStartsUnit(p) && bytes.HasPrefix(codec.TSPayload(p), []byte{0, 0, 1})
+	if isAnchor {
+		s.anchors++
+	} else if tsrtp.PID(p) == 0 && s.anchors > startAnchors {
+		s.repeatsPAT = true
+	}
+	return len(p), isAnchor, p[0] == tsrtp.SyncByte
 }
 
 func (s *tsSeam) attach(ctx context.Context, f *live.Feed) (func(), error) {
@@ -105,6 +121,8 @@ const (
 )
 
 func (*flvSeam) handler(s *server) feedHandler { return s.serveFLV }
+
+func (*flvSeam) isJoinable() bool { return true }
 
 func (s *flvSeam) cut(b []byte) (size int, isAnchor, ok bool) {
 	if !s.hasHeader && len(b) >= flvHeaderSize {

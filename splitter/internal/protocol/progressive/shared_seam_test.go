@@ -41,6 +41,20 @@ func TestFLVSeamCut(t *testing.T) {
 	}
 }
 
+func TestTSIsJoinableOnceItRepeatsItsTables(t *testing.T) {
+	packet := func(start string) []byte { return append([]byte(start), make([]byte, 188-len(start))...) }
+	s, pat := newSeam('G'), packet("G\x40\x00\x10")
+	s.cut(pat)
+	for range 100 {
+		s.cut(packet("G\x41\x00\x10\x00\x00\x01"))
+	}
+	before := s.isJoinable()
+	s.cut(pat)
+	if before || !s.isJoinable() {
+		t.Errorf("joinable after one PAT: %v, and after two: %v", before, s.isJoinable())
+	}
+}
+
 // Until the viewer moves, a tap passes on every byte, however the body is divided.
 func FuzzResponseTap(f *testing.F) {
 	f.Add(slices.Concat([]byte(flvFileHeader), flvTag(flv.Audio, "\xaf\x01a"), flvTag(flv.Data, "cue"), []byte("x")), 5)

@@ -122,7 +122,7 @@ func (t *responseTap) joinStation() {
 		return
 	}
 	ext := stationFormat(f, "")
-	if ext == "" {
+	if ext == "" || f.State() != live.Up { // the origin's response works, and may have another codec by now
 		return
 	}
 	s := t.sharer
@@ -190,7 +190,7 @@ func (t *responseTap) watch(b []byte) {
 	if playlist.IsSegmentName(t.key.Path) {
 		delay = segmentProbeDelay
 	}
-	if len(t.head) < headSize || time.Since(t.began) < delay {
+	if len(t.head) < headSize || time.Since(t.began) < delay || !t.seam.isJoinable() {
 		return
 	}
 	ctx, cancel := context.WithCancel(t.req.Context())
