@@ -30,7 +30,10 @@ func (t *fillResponse) traitsOf(m *objectMetadata) popularity.Traits {
 			traits.Title = xxhash.Sum64String(m.key().Host() + titleOf(m.Path, manifest))
 		}
 	}
-	if key := proxy.SharedKey(t.c.withOwner(t.ctx, t.request)); key != "" && !traits.IsLive {
+	if traits.IsLive || t.c.env.Neighbors.Edges == nil { // without Edges, each edge fills from the origin
+		return traits
+	}
+	if key := proxy.SharedKey(t.c.withOwner(t.ctx, t.request)); key != "" {
 		_, isOwner := t.c.env.Peers.Owner(key)
 		traits.IsCopy = !isOwner
 	}

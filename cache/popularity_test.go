@@ -66,7 +66,7 @@ func TestFullDiskAdmitsOnlyPopularObjects(t *testing.T) {
 			if r.isOnDisk(name) {
 				t.Errorf("%s was written after one request", name)
 			}
-			r.expectCached(title, 1) // about twice the victim's score
+			r.expectCached(title, 1)
 			r.expectCached(title, 1)
 			if !r.isOnDisk(name) {
 				t.Errorf("%s was not written after three requests", name)
@@ -126,6 +126,7 @@ func TestCopiesOfPeerObjects(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveLibrary, func(o *Options) { o.Memory = 4 << 20 })
 		r.env.Peers = &fakeOwner{proxy.Alone, []string{"cache:/own", "cache:/more"}}
+		r.env.Neighbors.Edges = struct{ proxy.PeerRequester }{}
 		for range 8 {
 			r.play("hot", 8)
 		}

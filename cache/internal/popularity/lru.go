@@ -3,7 +3,7 @@ package popularity
 import "sync/atomic"
 
 // minLead is the share of LRU's repeated misses that the cache must avoid, to count as ahead of it.
-const minLead = 0.06
+const minLead = 0.04
 
 // An lruComparison tracks whether the cache misses less than LRU would. It needs no list: LRU holds the chunks whose
 // last request is younger than the age at which their sizes add up to the capacity.

@@ -46,7 +46,7 @@ const (
 	maxTitleLead = 16
 
 	// admissionFactor is how many times the score of its victim a chunk needs, to be worth a write.
-	admissionFactor = 2
+	admissionFactor = 2.5
 )
 
 // An Estimate holds the counts of one cache. It is safe for concurrent use; a race can lose a request.

@@ -27,7 +27,7 @@ func TestEstimateIsBounded(t *testing.T) {
 func TestSlicesShareTheirPopularity(t *testing.T) {
 	const popular, rare = 0x12345678_9abcdef0, 0xfedcba98_76543210
 	e := New(1 << 40)
-	for _, n := range []int{0, 0, 0, 7} {
+	for _, n := range []int{0, 0, 0, 0, 7} {
 		e.Count(Request{Key: KeyOf(popular, n, Traits{})})
 	}
 	e.Count(Request{Key: KeyOf(rare, 7, Traits{})})

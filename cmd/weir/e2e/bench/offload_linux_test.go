@@ -4,6 +4,7 @@ package bench
 
 import (
 	"bytes"
+	"encoding/base64"
 	"fmt"
 	"math/rand/v2"
 	"net"
@@ -83,6 +84,9 @@ func (r *offloadRun) startEdge(flags ...string) {
 
 // startCluster starts n edges that have the capacity together.
 func (r *offloadRun) startCluster(n int, flags ...string) {
+	key := filepath.Join(r.b.TempDir(), "key") // without one, edges do not fill from each other
+	proxytest.Must(r.b, os.WriteFile(key, base64.StdEncoding.AppendEncode(nil, r.noise[:32]), 0o600))
+	flags = append(flags, "-cluster.key-file", key)
 	for i := range n {
 		addr := proxytest.ClosedAddr(r.b)
 		r.startEdge(append(flags, "-cache.memory", fmt.Sprint(r.mib/n, "MiB"), "-cluster.name", fmt.Sprint("e", i),
