@@ -195,6 +195,13 @@ build/players/video.min.js:
 build/players/axe.min.js:
 	$(call player,axe-core@4.10.3,axe.min.js,880970c081707360e64f34cea25ff91892f5bc95675b0776925b9709dd8a68bb)
 
+SHAKA_x64   := 7bdefe5a25fe84535c6c1a425f4c3c6b65fa85c441c2aeba01254b3c0f4b1956
+SHAKA_arm64 := 170ee824cc30a8ed7c7c22346c46bd614aa5532a4af16d9f3c8cfaed6eda268e
+build/shaka-packager: CPU = $(subst amd64,x64,$(shell $(GO) env GOHOSTARCH))
+build/shaka-packager:
+	$(call player,shaka-packager@3.4.2,bin/packager-linux-$(CPU),$(SHAKA_$(CPU)))
+	chmod +x $@
+
 # The tests build packages with nfpm and get certificates from Pebble, which take half a minute to compile once. The
 # standard library is compiled while the modules download. A failed download is reported by the step that needs it.
 .PHONY: packager

@@ -15,6 +15,7 @@ e2e=./cmd/weir/e2e logs=build/release-check
 
 # These tests have parts of their own.
 abr='^TestLadder(OfFiles|Survives)?$'
+differential='^TestDifferential$'
 encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
 past='ThePast$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
@@ -31,8 +32,8 @@ run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 
 # strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
 strict() {
-	run -parallel 1 -skip "$abr|$encoders|$past|$releases|$webrtc|^Test(Helper|BaselineServer)Process$" \
-		"$e2e/$1" -args -strict "${@:2}"
+	local own="$abr|$differential|$encoders|$past|$releases|$webrtc"
+	run -parallel 1 -skip "$own|^Test(Helper|BaselineServer)Process$" "$e2e/$1" -args -strict "${@:2}"
 }
 
 part_bench() { strict bench -arrivals 10m -seeks 1m; }
@@ -70,6 +71,11 @@ part_batched() {
 }
 
 part_dates() { run -run '^TestDates$' ./splitter -args -dates-length 24h; }
+
+part_differential() {
+	make build/shaka-packager
+	run -parallel 3 -run "$differential" $e2e/browser -args -allpairs -strict
+}
 
 # NEW_FFMPEG may name an ffmpeg with Enhanced RTMP and WHIP.
 part_encoders() {

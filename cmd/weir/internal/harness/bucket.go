@@ -74,6 +74,14 @@ func (b *Bucket) Put(key, file string) {
 	})
 }
 
+// AllowAnonymous lets clients without keys read objects, though not list them.
+func (b *Bucket) AllowAnonymous() {
+	b.t.Helper()
+	const policy = `{"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Principal": "*",
+		"Action": ["s3:GetObject"], "Resource": "arn:aws:s3:::films/*"}]}`
+	proxytest.Must(b.t, b.curl("-X", "PUT", "--json", policy, b.URL+"?policy=").Run())
+}
+
 func (b *Bucket) curl(args ...string) *exec.Cmd {
 	return b.command(append([]string{
 		"curl", "--fail", "--noproxy", "*", "--aws-sigv4", "aws:amz:us-east-1:s3",
