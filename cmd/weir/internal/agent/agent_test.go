@@ -37,7 +37,7 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 			}
 		}
 	}
-	f("", "-rtsp, -rtsps, -http and -https: at least one",
+	f("", "-rtsp, -rtsps, -rtmp, -rtmps, -http and -https: at least one",
 		"-cluster.join, -cluster.listen or -agent-check: one is needed")
 	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: required on a non-loopback")
 	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0",
