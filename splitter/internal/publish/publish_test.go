@@ -610,14 +610,14 @@ func TestLowFrameRateIsNoStall(t *testing.T) {
 
 func TestParseRules(t *testing.T) {
 	for list, want := range map[string]string{
-		"":                                   "[]",
+		"": "[]",
 		"/ /a/b/#origin /a#fallback=/vod/my%20clip": "[{/  false} {/a/b  true} {/a /vod/my clip false}]",
-		"live":                               "live: expected one path",
-		"/a,/b":                              "expected one path",
-		"/live/*":                            "expected one path",
-		"/a /a/":                             "given twice",
-		"/a#always":                          "unknown option; use fallback",
-		"/a#fallback=rtsp://b":               "fallback: expected one path",
+		"live":                 "live: expected one path",
+		"/a,/b":                "expected one path",
+		"/live/*":              "expected one path",
+		"/a /a/":               "given twice",
+		"/a#always":            "unknown option; use fallback",
+		"/a#fallback=rtsp://b": "fallback: expected one path",
 	} {
 		rules, err := publish.ParseRules(list)
 		if got := fmt.Sprint(rules, err); !strings.Contains(got, want) {
