@@ -492,6 +492,7 @@ func TestRecordingResumesAfterItsDirectoryIsDeleted(t *testing.T) {
 		a := startArchive(t, time.Hour, Config{Dir: t.TempDir()})
 		w := a.writer("/tv")
 		w.record(4 * time.Second)
+		synctest.Wait() // the check for missing files is due now, and must not see the deletion before the writer
 		proxytest.Must(t, os.RemoveAll(a.cfg.Dir))
 		if w.next() == nil {
 			t.Error("a deleted file has taken a segment")
