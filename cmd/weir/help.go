@@ -21,7 +21,7 @@ const overviewUsage = `Usage: weir [flags]      run an edge: weir -source /cam=r
 
 // commonFlags lists the flags that most users need. It opens weir -h and the flag reference.
 const commonFlags = `Inputs   -m3u /tv=URL               an IPTV channel list
-         -origin URL                a whole RTSP, RTMP or HTTP server; repeatable
+         -origin URL                an RTSP, RTMP or HTTP server; repeatable
          -publish /live/            let encoders publish below this path
          -source /cam=URL           a camera or another live stream
          -vod /vod=./videos         video files, as HLS, DASH and RTSP
