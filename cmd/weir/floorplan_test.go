@@ -56,7 +56,9 @@ var floorPlan = []layer{
 	{"splitter/internal/netio splitter/internal/srtconn", base + media},
 	{"splitter/internal/vod/...", base + media + core + "splitter/internal/vod/*"},
 	{"splitter/internal/push", base + core + "splitter/internal/election"},
-	{"splitter/internal/ladder splitter/internal/publish", base + media + core + "splitter/internal/remux"},
+	{"splitter/internal/publish", // a forwarded publisher is a push
+		base + media + core + "splitter/internal/remux splitter/internal/push"},
+	{"splitter/internal/ladder", base + media + core + "splitter/internal/remux"},
 	{"splitter/internal/web",
 		base + media + core + "splitter/internal/diagnose splitter/internal/ladder splitter/internal/timeshift"},
 	{"splitter/internal/timeshift/...",
