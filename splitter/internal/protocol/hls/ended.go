@@ -32,6 +32,14 @@ func (o *feedOutput) SourceLost() {
 	})
 }
 
+// EndSegment implements live.PausableOutput.
+func (o *feedOutput) EndSegment() {
+	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, o.Abort)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.pause()
+}
+
 // pause completes the open segments of a local backend, and returns that, or else nil. o.mu must be held.
 func (o *feedOutput) pause() localProvider {
 	m := o.current.Load()
