@@ -60,6 +60,10 @@ func (a *requestCounts) increment(path string) int {
 
 // ServeHTTP responds with the path and the number of requests for it so far.
 func (f *countingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if strings.HasPrefix(r.URL.Path, "/live/") { // a file there would take precedence over a stream's playlist
+		http.NotFound(w, r)
+		return
+	}
 	f.requests.Add(1)
 	w.Header().Set("Cache-Control", "max-age=3600")
 	w.Header().Set("Surrogate-Key", "tag"+strings.ReplaceAll(r.URL.Path, "/", "-"))
