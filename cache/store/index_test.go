@@ -310,3 +310,16 @@ func TestTouchAllocatesNothing(t *testing.T) {
 		}
 	}
 }
+
+func TestRemoveIfSparesAnotherItemWithTheID(t *testing.T) {
+	x := newIndex[string]("lru", 100, 10)
+	x.add(1, 10, "new")
+	x.removeIf(1, func(v string) bool { return v == "old" })
+	if x.weight() != 10 {
+		t.Error("another item was removed")
+	}
+	x.removeIf(1, func(v string) bool { return v == "new" })
+	if x.weight() != 0 {
+		t.Error("the item was not removed")
+	}
+}
