@@ -25,12 +25,15 @@ type input struct {
 	leftAt   time.Time // when viewers last saw it
 	seenAt   time.Time // viewers have had its keyframes up to this time from another input
 	failedAt time.Time // when a member of a ladder was last found not to deliver
+
+	failure *error // of pull, at the last refresh
 }
 
-// refresh updates feed and delivery.
+// refresh updates feed, delivery and failure. The ranking and the decision that follows it must see the same state.
 func (in *input) refresh(now time.Time) {
 	if in.pull != nil {
 		in.feed, in.delivery = in.pull.feed.Load(), in.pull.activity.load()
+		in.failure = in.pull.err.Load()
 	} else {
 		in.feed, in.delivery = in.offer.local.feed.Load(), in.offer.local.delivery(now)
 	}
@@ -45,10 +48,10 @@ func (in *input) close() {
 
 // err returns why the feed could not be opened, or nil.
 func (in *input) err() error {
-	if in.pull == nil || in.pull.err.Load() == nil {
+	if in.failure == nil {
 		return nil
 	}
-	return *in.pull.err.Load()
+	return *in.failure
 }
 
 func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback && !in.isSuccessor() }
