@@ -207,23 +207,26 @@ func (o *PackagerOutput[P]) Acquire() (P, error) {
 
 // A gatheringPackager merges the writes to its viewers only if it has many.
 type gatheringPackager interface {
-	// SetViewers is safe for concurrent use.
-	SetViewers(n int)
+	// SetViewers takes the users of the packager, and those of its output. It is safe for concurrent use.
+	SetViewers(own, all int)
 }
 
 // announceUsers passes the number of users to the packagers. o.mu must be held.
 func (o *PackagerOutput[P]) announceUsers() {
-	packagers, users := []P{o.packager}, o.users
+	all := o.users
 	if private := o.private; private != nil {
 		private.mu.Lock()
 		defer private.mu.Unlock()
-		packagers, users = append(packagers, private.packager), users+private.users
+		all += private.users
+		private.setViewers(all)
 	}
-	var none P
-	for _, p := range packagers {
-		if g, ok := any(p).(gatheringPackager); ok && p != none {
-			g.SetViewers(users)
-		}
+	o.setViewers(all)
+}
+
+// setViewers is announceUsers for the packager of o alone. o.mu must be held.
+func (o *PackagerOutput[P]) setViewers(all int) {
+	if g, ok := any(o.packager).(gatheringPackager); ok && o.users > 0 {
+		g.SetViewers(o.users, all)
 	}
 }
 

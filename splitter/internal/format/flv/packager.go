@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -46,25 +45,28 @@ type Burst struct {
 	at          time.Duration   // Time, without wraps
 	offset, end int64           // bytes of the stream before it, and including it
 	pooled      *backlog.Buffer // the memory of Bytes, if the packager is private
-
-	once    sync.Once
-	encoded []byte
+	releases    atomic.Int32    // calls of Release, if it is shared
 }
 
 func (b *Burst) position() (offset int64, at time.Duration) { return b.offset, b.at }
 
-// Encoded returns the result of encode, which it calls once for all viewers.
-func (b *Burst) Encoded(encode func(*Burst) []byte) []byte {
-	b.once.Do(func() { b.encoded = encode(b) })
-	return b.encoded
+// A BurstID identifies a burst among those of all packagers, without keeping it or later ones in memory.
+type BurstID struct {
+	config *Config
+	offset int64
 }
 
-// Release must be the last use of the bytes of a burst by a viewer. It is optional.
+// ID returns the burst's ID.
+func (b *Burst) ID() BurstID { return BurstID{b.Config, b.offset} }
+
+// Release must be a viewer's last use of the bytes of this burst and all earlier ones. It is optional.
 func (b *Burst) Release() {
-	if b.pooled != nil {
-		b.pooled.Release()
-		b.Bytes, b.encoded, b.pooled = nil, nil, nil
+	if b.pooled == nil {
+		b.releases.Add(1)
+		return
 	}
+	b.pooled.Release()
+	b.Bytes, b.pooled = nil, nil
 }
 
 // ConfigTags returns the tags that a viewer needs before b. known is the Config of its previous burst, or nil.
@@ -113,8 +115,9 @@ type Packager struct {
 	at      time.Duration
 	isStart bool // viewers can start at buf
 
-	viewers   atomic.Int32
+	audience  atomic.Pointer[audience] // nil until SetViewers
 	isPrivate bool
+	recycler  gopRecycler // unless it is private
 
 	tail    *Burst
 	tracker *backlog.LiveEdgeTracker[Burst]
@@ -213,12 +216,13 @@ func (p *Packager) Tracks() (tracks []media.Track) {
 // IsEager implements frames.EagerSink.
 func (*Packager) IsEager() bool { return true }
 
-// SetViewers sets the number of viewers, which decides whether frames are gathered.
-func (p *Packager) SetViewers(n int) { p.viewers.Store(int32(n)) }
+// SetViewers sets the number of the packager's viewers, and of those of all FLV packagers of the stream. The latter
+// decides whether frames are gathered. Once it is in use, it must count each viewer before that calls Start.
+func (p *Packager) SetViewers(own, all int) { p.audience.Store(&audience{own, all}) }
 
 // gatherDuration returns how much media a burst should have.
 func (p *Packager) gatherDuration() time.Duration {
-	if n := p.viewers.Load(); n > 0 && n <= fewViewers {
+	if a := p.audience.Load(); a != nil && a.all <= fewViewers {
 		return 0
 	}
 	return burstDuration
@@ -352,12 +356,7 @@ func (p *Packager) publish() {
 
 // newBurst returns a burst with a copy of p.buf, and room for more bytes.
 func (p *Packager) newBurst(more int) *Burst {
-	b, size := &Burst{Link: chain.New[Burst]()}, len(p.buf)+more
-	if !p.isPrivate {
-		b.Bytes = append(make([]byte, 0, size), p.buf...)
-		return b
-	}
-	b.pooled = backlog.NewBuffer(size)
+	b := &Burst{Link: chain.New[Burst](), pooled: backlog.NewBuffer(len(p.buf) + more)}
 	b.Bytes = append(b.pooled.Bytes, p.buf...)
 	return b
 }
@@ -370,12 +369,26 @@ func (p *Packager) link(b *Burst) {
 	if p.isStart {
 		start = b
 	}
+	if !p.isPrivate {
+		p.recycle(b)
+	}
 	p.tracker.Add(b, start)
 	p.tail.Add(b)
 	p.tail, p.buf, p.isStart = b, p.buf[:0], false
 	if p.audio != nil {
 		p.audio.buffered = 0
 	}
+}
+
+// recycle passes a shared burst to the recycler, before viewers can see it.
+func (p *Packager) recycle(b *Burst) {
+	for _, buffer := range p.recycler.collect(p.audience.Load) {
+		buffer.Release()
+	}
+	if p.isStart {
+		p.recycler.begin(b, p.audience.Load())
+	}
+	p.recycler.hold(b)
 }
 
 // Position returns the number of bytes that have been published.

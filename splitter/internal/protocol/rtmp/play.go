@@ -103,9 +103,10 @@ func (p *player) stream(ctx context.Context, out output, first *flv.Burst, m *li
 		if err := p.sendPreamble(b); err != nil {
 			return err
 		}
-		chunks := p.chunksOf(b)
-		m.Sent(len(chunks))
-		return p.to.Send(chunks)
+		encoded := encodeBurst(b, p.streamID)
+		defer encoded.release()
+		m.Sent(len(encoded.chunks))
+		return p.to.Send(encoded.chunks)
 	}
 	if err := v.Stream(ctx, first); err != nil {
 		return err
@@ -133,23 +134,37 @@ func (p *player) sendPreamble(b *flv.Burst) error {
 	return p.to.Send(chunks)
 }
 
-// chunksOf returns the chunks of a burst. All viewers that play on their first message stream share them.
-func (p *player) chunksOf(b *flv.Burst) []byte {
-	if p.streamID != streamID {
-		return encodeBurst(b, p.streamID)
-	}
-	return b.Encoded(func(b *flv.Burst) []byte { return encodeBurst(b, streamID) })
-}
-
 // encodeFor returns the chunks of messages for a client of the server.
 func encodeFor(stream uint32, messages ...message) []byte {
 	return encode(stream, serverChunkSize, messages)
 }
 
-func encodeBurst(b *flv.Burst, stream uint32) []byte {
-	chunks := make([]byte, 0, len(b.Bytes)+256)
-	for t := range flv.Tags(b.Bytes) {
-		chunks = appendChunks(chunks, t, stream, serverChunkSize)
+// An encodedBurst is a reusable buffer with the chunks of a burst.
+type encodedBurst struct {
+	burst  flv.BurstID
+	stream uint32
+	chunks []byte
+}
+
+// encodedBursts keep their content. A fan-out worker writes a burst to one viewer after the other, and gets the same
+// buffer back each time, so it encodes the burst once.
+var encodedBursts = sync.Pool{New: func() any { return new(encodedBurst) }}
+
+// encodeBurst returns the chunks of b for a message stream. The caller must release them.
+func encodeBurst(b *flv.Burst, stream uint32) *encodedBurst {
+	e := encodedBursts.Get().(*encodedBurst)
+	if e.burst == b.ID() && e.stream == stream {
+		return e
 	}
-	return chunks
+	e.burst, e.stream, e.chunks = b.ID(), stream, e.chunks[:0]
+	for t := range flv.Tags(b.Bytes) {
+		e.chunks = appendChunks(e.chunks, t, stream, serverChunkSize)
+	}
+	return e
+}
+
+func (e *encodedBurst) release() {
+	if cap(e.chunks) <= maxPooledBody {
+		encodedBursts.Put(e)
+	}
 }
