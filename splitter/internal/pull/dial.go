@@ -38,7 +38,7 @@ func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool)
 	if all := p.sourceOrigins(); all != nil {
 		return p.describeInOrder(ctx, all, direct)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*p.cfg.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, p.openTimeout())
 	defer cancel()
 	began := time.Now()
 	conn, err := p.dial(ctx, direct)
@@ -210,9 +210,20 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	return err
 }
 
+// keyframeMargin lets the default timeout outlast x264's default GOP, for RTMP origins without a GOP cache.
+const keyframeMargin = 2 * time.Second
+
+// openTimeout returns how long all servers together may take to describe the stream.
+func (p *reconnectSupervisor) openTimeout() time.Duration {
+	if p.mayUseRTMP() {
+		return 2*p.cfg.Timeout + keyframeMargin
+	}
+	return 2 * p.cfg.Timeout
+}
+
 // describeTimeout returns how long a connection may take to describe the stream.
 func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Duration {
-	d := 2 * p.cfg.Timeout
+	d := p.openTimeout()
 	switch {
 	case conn.isRTMPOrigin(): // it delays no other origin, and may have to wait for a keyframe
 	case conn.mayAwaitSilentOrigins():

@@ -163,7 +163,7 @@ func TestSenderQuirks(t *testing.T) {
 		both, vc, vc, v(0, key), ac.after(1), ac.after(1), a(1000, audioFrame).after(1), v(1040, delta).after(1))
 	f("Dahua: no videocodecid", av+"@0s: a0 v0..",
 		metadata("width", "audiocodecid"), ac, a(0, audioFrame), vc, v(0, key))
-	f("GLive: video after the wait begins a new life", "MPEG4/48@10s: a0 a96000 | "+av+"@13s: v13000.. a624000",
+	f("GLive: video after the wait begins a new life", "MPEG4/48@11s: a0 a96000 | "+av+"@13s: v13000.. a624000",
 		both, ac, a(0, audioFrame), a(2000, audioFrame).after(2), vc.after(13), v(13000, key).after(13),
 		a(13000, audioFrame).after(13))
 	f("nginx-rtmp: video begins with the next keyframe", av+"@8s: a0 v8000..",

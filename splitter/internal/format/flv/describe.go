@@ -14,8 +14,8 @@ import (
 // How long after the first frame a Demuxer waits for a track that may still come.
 const (
 	// keyframeTimeout is for video that is announced, or has begun in mid-GOP. A server without a GOP cache, such as
-	// nginx-rtmp, sends the sequence header only with the next keyframe, and OBS sends one every 8.3 s by default.
-	keyframeTimeout = 10 * time.Second
+	// nginx-rtmp, sends the sequence header only with the next keyframe. x264's default GOP lasts 10.4 s at 24 fps.
+	keyframeTimeout = 11 * time.Second
 	// unannouncedTimeout is for a track that the metadata omits, as some cameras do with their audio.
 	unannouncedTimeout = 500 * time.Millisecond
 	trackTimeout       = 2 * time.Second // for any other
