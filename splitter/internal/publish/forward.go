@@ -113,6 +113,9 @@ func (w *forwarder) run(s *session, input *live.Feed) error {
 		if w.push.Bytes() > sent {
 			failingSince = time.Time{}
 		}
+		if err != nil && w.isAtOtherEdge() { // MediaMTX has replaced it, and a redial would undo that
+			return errReplaced
+		}
 		if err != nil {
 			failingSince = cmp.Or(failingSince, time.Now())
 			if isFinal(err) || time.Since(failingSince) >= w.hub.cfg.ReconnectTimeout {
