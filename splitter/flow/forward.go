@@ -20,7 +20,7 @@ type Forwarder struct {
 	canShare bool // see ShareGOP
 }
 
-// StartHistory makes Forward start where NewHistoryReader does.
+// StartHistory makes Forward start where NewHistoryReader does, and FindStart too if the flow has only audio.
 const StartHistory = "history"
 
 // Forward passes the cached GOP and all later packets to write, which must hand them to to.Packet. It passes sender

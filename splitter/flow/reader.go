@@ -57,8 +57,12 @@ func (f *Flow) admitReader() *lease {
 // keyframe.
 func (f *Flow) NewHistoryReader() Reader {
 	r := f.NewReader()
+	f.mu.Lock()
+	defer f.mu.Unlock()
 	if past := f.ring.historyStart.Load(); past != nil {
 		r.at, r.waiting = *past, false
+	} else if f.ring.audioOnly { // a reader that waits would miss the source's first burst
+		r.at, r.waiting = *f.ring.head.Load(), false
 	}
 	return r
 }

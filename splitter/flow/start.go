@@ -65,6 +65,8 @@ func (f *Flow) FindStart(start string, now time.Time) *StartPoint {
 		}
 	case start == StartKeyframe && f.ring.key.Load() != nil:
 		o.at, o.waiting, o.after = ringCursor{}, true, o.at.offset()
+	case start == StartHistory && f.ring.audioOnly && f.ring.historyStart.Load() != nil:
+		o.at = *f.ring.historyStart.Load()
 	case start == StartEdge && !o.waiting:
 		o.at = f.ring.writePosition()
 	}

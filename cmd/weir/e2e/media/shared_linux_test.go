@@ -150,11 +150,18 @@ func TestIcecastMountIsShared(t *testing.T) {
 	stations := []string{startStation(t), startStation(t)}
 	origins := [2]*countingRelay{startCountingRelay(t, stations[0]), startCountingRelay(t, stations[1])}
 	fleet := harness.StartFleet(t, 2, "-origin", origins[0].URL, "-origin", origins[1].URL)
+	a, b := startDownload(t, "http://"+stations[0]+"/live", ""), startDownload(t, "http://"+stations[1]+"/live", "")
+	waitForMore(t, 64<<10, a, b)
 	var listeners []*download
 	for _, e := range slices.Concat(fleet.Edges, fleet.Edges) {
+		past := slices.Concat(a.bytes(), b.bytes())
 		d := startDownload(t, e.HTTP+"/live?header=X-Station:1", "Icy-MetaData:1")
 		if h := d.header; !slices.Equal(h["Icy-Name"], []string{"Noise"}) || h.Get("X-Station") != "1" {
 			t.Errorf("the header is not the origin's: %v", h)
+		}
+		proxytest.WaitFor(t, "audio", func() bool { return len(d.bytes()) > 1000 })
+		if *harness.Strict && !bytes.Contains(past, d.bytes()[:1000]) {
+			t.Errorf("listener %d starts without a burst", len(listeners))
 		}
 		listeners = append(listeners, d)
 	}

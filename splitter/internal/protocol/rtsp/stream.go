@@ -200,6 +200,8 @@ func (s *liveSession) Play(
 		start = flow.StartBurst
 		if v := req.Header.Values(startHeader); len(v) == 1 && v[0] == flow.StartEdge {
 			start = flow.StartEdge
+		} else if s.feed.IsResponse() { // its first listener expects the station's burst
+			start = flow.StartHistory
 		}
 	} else {
 		live.PaceStart(ctx)
