@@ -103,10 +103,15 @@ func (p *player) reload() (m mpd) {
 	return m
 }
 
-// segments checks that each new segment has the start time and duration that the manifest gives.
+// segments checks that each new segment has the start time and duration that the manifest gives. Its
+// media may overlap the next segment by a step of the clock, but its entry must not.
 func (p *player) segments(s *adaptationSet) {
 	p.t.Helper()
-	for _, at := range s.Track.Template.S {
+	all, maxStep := s.Track.Template.S, s.Track.Template.Rate*3/1000
+	for i, at := range all {
+		if i > 0 && all[i-1].T+all[i-1].D > at.T {
+			p.t.Errorf("%s: %v overlaps %v", s.Type, all[i-1], at)
+		}
 		file := p.fetch(strings.Replace(s.Track.Template.Media, "$Time$", fmt.Sprint(at.T), 1))
 		if file == "" {
 			continue
@@ -118,7 +123,8 @@ func (p *player) segments(s *adaptationSet) {
 		for _, x := range track.Samples {
 			duration += int64(x.Duration)
 		}
-		if len(parts) != 1 || len(parts[0].Tracks) != 1 || int64(track.BaseTime) != at.T || duration != at.D {
+		isAsListed := int64(track.BaseTime) == at.T && duration >= at.D && duration <= at.D+maxStep
+		if len(parts) != 1 || len(parts[0].Tracks) != 1 || !isAsListed {
 			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks),
 				track.BaseTime, duration)
 		}

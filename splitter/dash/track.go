@@ -72,14 +72,16 @@ func (t *track) samples() *mp4.TrackRun {
 func (t *track) offset() time.Duration { return time.Duration(t.segment.Zero.UnixNano()) }
 
 // span returns the start and the duration on the manifest's timeline, in the track's ticks. The duration is 0 if the
-// track has no samples.
+// track has no samples. It leaves out an overlap with the next segment, which VLC would otherwise skip.
 func (t *track) span() (at, duration int64) {
+	overlap := t.segment.Dates().Overlap
 	if t.Kind == media.Text {
 		start := t.offset() + t.segment.Start
-		return start.Milliseconds(), (start + t.segment.Lasts).Milliseconds() - start.Milliseconds()
+		return start.Milliseconds(), (start + t.segment.Lasts - overlap).Milliseconds() - start.Milliseconds()
 	}
 	at, duration = t.samples().Span()
-	return at + codec.Ticks(t.offset(), t.ClockRate), duration
+	offset, nextOffset := codec.Ticks(t.offset(), t.ClockRate), codec.Ticks(t.offset()-overlap, t.ClockRate)
+	return at + offset, max(duration+nextOffset-offset, 0)
 }
 
 // spanOf is track.span for a track that the segment may lack.

@@ -139,7 +139,7 @@ type (
 		Parts                   []wirePart
 		Program                 int // counted from 1; 0 for none
 		IsGap                   bool
-		Stretch                 time.Duration    `json:",omitempty"`
+		Stretch, Overlap        time.Duration    `json:",omitempty"`
 		Knots                   []wallclock.Knot `json:",omitempty"`
 	}
 	wirePart struct {
@@ -184,7 +184,7 @@ func (m *Muxer) write(w io.Writer, followers int) (int64, error) {
 	for _, g := range m.segments {
 		s := wireSegment{
 			g.number, g.discontinuities, g.initNumber, g.keySize, g.isRefresh, g.start, g.dates.Zero, g.date, nil,
-			head.addProgram(g.program), g.isGap, g.dates.Stretch, g.dates.Knots,
+			head.addProgram(g.program), g.isGap, g.dates.Stretch, g.dates.Overlap, g.dates.Knots,
 		}
 		for _, p := range g.parts {
 			part := wirePart{p.number, len(p.bytes), p.duration, p.key, p.filler, nil, p.tags}
@@ -375,8 +375,8 @@ func (w *wireMuxer) isValid(maxBytes int64) bool {
 func (s *wireSegment) read(r io.Reader, init *mp4.InitSegment) (segment, error) {
 	g := segment{
 		number: s.Number, discontinuities: s.Discontinuities, initNumber: s.Init, init: init, start: s.Start,
-		keySize: s.KeySize, isRefresh: s.IsRefresh, date: s.Date, isGap: s.IsGap,
-		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch, Knots: s.Knots}, derived: &segmentFormatCache{},
+		keySize: s.KeySize, isRefresh: s.IsRefresh, date: s.Date, isGap: s.IsGap, derived: &segmentFormatCache{},
+		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch, Overlap: s.Overlap, Knots: s.Knots},
 	}
 	for _, p := range s.Parts {
 		b, err := readFragments(r, p.Size, init)

@@ -170,7 +170,7 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	m.closePart()
 	last := m.open()
 	whole := m.clock.Span(last.start, last.duration)
-	last.dates.Stretch, last.dates.Knots = whole.Stretch, whole.Knots
+	last.dates.Stretch, last.dates.Overlap, last.dates.Knots = whole.Stretch, whole.Overlap, whole.Knots
 	m.rates.measure(last)
 	if !m.isSealed { // or else the segment has fewer frames than frameCount says
 		m.rates.countFrames(last, m.frameCount)

@@ -3,7 +3,6 @@ package mp4
 import (
 	"context"
 	"encoding/binary"
-	"math"
 	"slices"
 	"time"
 
@@ -180,12 +179,14 @@ func (r *TrackRun) Skip(ticks int64) (skipped int64) {
 // clock, which makes those of consecutive runs meet.
 func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
 	old, length := r.sampleRun, r.end-r.dts
+	zeroTime := time.Duration(dates.Zero.UnixNano())
+	zero := codec.Ticks(zeroTime, c.ClockRate)
+	// The end is rounded as the start of the next segment is, because VLC skips one that overlaps by a tick.
 	scale := func(at int64) int64 {
 		moved := dates.StretchAt(float64(at-old.dts) / float64(length))
-		return at + int64(math.Round(moved.Seconds()*float64(c.ClockRate)))
+		return at + codec.Ticks(zeroTime+moved, c.ClockRate) - zero
 	}
 	if frame := int64(old.samples[len(old.samples)-1].duration); c.Kind == media.Audio && frame > 0 {
-		zero := codec.Ticks(time.Duration(dates.Zero.UnixNano()), c.ClockRate)
 		r.dts = (zero+r.dts+frame/2)/frame*frame - zero
 	}
 	r.samples, r.end = nil, r.dts

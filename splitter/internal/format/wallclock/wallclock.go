@@ -70,6 +70,7 @@ type point struct {
 type Span struct {
 	Zero    time.Time     // the date of its start, minus the media time of that
 	Stretch time.Duration // how much longer it lasts by the dates than by its timestamps
+	Overlap time.Duration // with the next segment, after a step back that is too small for Stretch
 	Gaps    int64         // how many gaps before it are not in the timestamps
 	Knots   []Knot
 }
@@ -130,12 +131,14 @@ func (m *Mapper) SkipLoss(tolerance time.Duration) {
 	}
 }
 
-// Span returns the dates of media that has arrived. Only Stretch and Knots depend on the duration.
+// Span returns the dates of media that has arrived. Zero and Gaps do not depend on the duration.
 func (m *Mapper) Span(start, duration time.Duration) Span {
 	from, to := m.pointAt(start), m.pointAt(start+duration)
 	s := Span{Zero: from.zero, Gaps: from.gaps}
 	if stretch := to.correction - from.correction; stretch.Abs() > duration/slewRatio+time.Microsecond {
 		s.Stretch, s.Knots = stretch, m.knots(from, to)
+	} else {
+		s.Overlap = max(-stretch, 0)
 	}
 	return s
 }
