@@ -92,6 +92,18 @@ func TestWarmOverridesAdmission(t *testing.T) {
 	})
 }
 
+func TestUnwatchedWarmTitlesGiveWay(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveLibrary, smallTiers(t.TempDir()))
+		r.play("unwatched", 132, "User-Agent", warmUserAgent)
+		r.play("watched", 60)
+		r.play("watched", 60)
+		r.play("watched", 60)
+		r.expectCached("watched", 60)
+	})
+}
+
 func TestRestartDoesNotFlushDisk(t *testing.T) {
 	t.Parallel()
 	tiers := smallTiers(t.TempDir())

@@ -123,6 +123,7 @@ type RAM struct {
 	mem         *blockAllocator
 	index       evictionPolicy[RAMEntry]
 	estimate    *popularity.Estimate // nil with 2Q and LRU
+	hasDisk     bool                 // a Disk shares the estimate
 	added       atomic.Int64         // bytes ever added to index
 	used        atomic.Int64         // bytes of all chunks, rounded up to pages, plus object overhead
 	pinned      atomic.Int64         // the part of used that is pinned

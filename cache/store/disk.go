@@ -150,7 +150,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 		},
 	}
 	if o.Policy == popularityPolicy {
-		d.estimate = o.RAM.estimate
+		d.estimate, o.RAM.hasDisk = o.RAM.estimate, true
 		d.estimate.AddCapacity(o.Limit)
 		d.index = newSampledIndex[diskFileRef](d.estimate, o.Limit)
 	} else {

@@ -93,10 +93,13 @@ func (it RAMEntry) rank(e *popularity.Estimate) float64 {
 	if left := it.chunk.protectedUntil.Load() - it.chunk.ram.added.Load(); left > 0 {
 		return float64(protectedRank + left)
 	}
-	return e.Score(it.chunk.key)
+	if it.chunk.ram.hasDisk { // which keeps the warmed chunks
+		return e.Score(it.chunk.key)
+	}
+	return e.Rank(it.chunk.key)
 }
 
-func (s diskFileRef) rank(e *popularity.Estimate) float64 { return e.Score(s.key) }
+func (s diskFileRef) rank(e *popularity.Estimate) float64 { return e.Rank(s.key) }
 
 func (diskFileRef) isBusy() bool { return false }
 

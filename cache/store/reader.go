@@ -18,7 +18,7 @@ type Reader struct {
 
 	// Fetch, if set, replaces CacheCallbacks.ReadPart in the slice fills that this reader starts.
 	Fetch SliceFetcher
-	// IsWarming makes the tiers keep the chunks that are read, as if they were the most popular.
+	// IsWarming makes the tiers keep the chunks that are read, however unpopular they are.
 	IsWarming bool
 
 	Follows bool // a fill was running when the reader was opened

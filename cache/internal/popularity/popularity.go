@@ -52,9 +52,10 @@ const (
 // An Estimate holds the counts of one cache. It is safe for concurrent use; a race can lose a request.
 type Estimate struct {
 	counts   table
+	warmed   warmSet
 	lru      lruComparison
 	capacity atomic.Int64 // of the cache, in bytes
-	progress atomic.Int64 // toward the next tick, in bytes
+	progress byteClock
 }
 
 // New returns an estimate for a cache of the given bytes.
@@ -86,6 +87,9 @@ func (e *Estimate) Count(r Request) {
 	if age == 0 && count >= burstCount && !r.IsMiss {
 		return
 	}
+	if r.IsMiss {
+		e.warmed.age(int64(r.Size), e.capacity.Load())
+	}
 	e.lru.observe(r, e.counts.now.Load(), age)
 	weight := 1.0
 	if r.IsCopy {
@@ -102,13 +106,22 @@ func (e *Estimate) Count(r Request) {
 
 // advance moves the clock by n bytes. A half-life is two thirds of the cache's capacity.
 func (e *Estimate) advance(n int64) {
-	tick := max(e.capacity.Load()*2/3/halfLife, 1)
-	sum := e.progress.Add(n)
-	if sum >= tick && e.progress.CompareAndSwap(sum, sum%tick) {
-		for range min(sum/tick, maxAge) {
-			e.lru.tick(e.counts.now.Add(1), e.capacity.Load())
-		}
+	for range e.progress.advance(n, e.capacity.Load()*2/3/halfLife) {
+		e.lru.tick(e.counts.now.Add(1), e.capacity.Load())
 	}
+}
+
+// A byteClock converts bytes to ticks.
+type byteClock struct{ rest atomic.Int64 }
+
+// advance adds n bytes, and returns how many ticks of the given size they complete.
+func (c *byteClock) advance(n, tick int64) int64 {
+	tick = max(tick, 1)
+	sum := c.rest.Add(n)
+	if sum < tick || !c.rest.CompareAndSwap(sum, sum%tick) {
+		return 0
+	}
+	return min(sum/tick, maxAge)
 }
 
 func (e *Estimate) set(k Key, count float64) {
@@ -118,8 +131,16 @@ func (e *Estimate) set(k Key, count float64) {
 	}
 }
 
-// Warm gives a chunk the highest score.
-func (e *Estimate) Warm(k Key) { e.set(k, maxCount) }
+// Warm ranks a chunk above all scores for as long as LRU would keep it without another request.
+func (e *Estimate) Warm(k Key) { e.warmed.add(k.chunk, e.counts.cells()) }
+
+// Rank is like Score, but also considers Warm.
+func (e *Estimate) Rank(k Key) float64 {
+	if left := e.warmed.ticksLeft(k.chunk); left > 0 {
+		return float64(maxCount + left)
+	}
+	return e.Score(k)
+}
 
 // RestoredScore is the least score of a chunk after Restore.
 const RestoredScore = 1
@@ -140,6 +161,6 @@ func (e *Estimate) Score(k Key) float64 {
 // IsWorthWriting reports whether a chunk should replace one with the score victim on a full disk. A chunk near the
 // highest score always should. Saving writes costs hits, so any higher score will do while the cache is behind LRU.
 func (e *Estimate) IsWorthWriting(k Key, victim float64) bool {
-	score := e.Score(k)
+	score := e.Rank(k)
 	return score >= min(admissionFactor*victim, maxCount/2) || score > victim && e.lru.isBehind()
 }

@@ -90,6 +90,8 @@ func (t *table) placeOf(b *bucket, hash uint32) (place *atomic.Uint64) {
 	return place
 }
 
+func (t *table) cells() int { return len(*t.buckets.Load()) * bucketSize }
+
 // grow makes the table hold at least n cells, and less than twice that. Updates during the copy may be lost.
 func (t *table) grow(n int) {
 	want := 1 << bits.Len(uint(max(n, minCells)-1)) / bucketSize

@@ -9,7 +9,7 @@ import (
 func TestEstimateIsBounded(t *testing.T) {
 	e, r := New(1<<40), rand.New(rand.NewPCG(1, 1))
 	hot := KeyOf(r.Uint64(), 0, Traits{})
-	e.Warm(hot)
+	e.set(hot, maxCount)
 	for _, stored := range []int{2000, 5000, 50_000} {
 		e.Reserve(stored)
 		for range 100_000 {
