@@ -77,11 +77,14 @@ func (c *Cache) applyMediaRules(
 		v.Fresh = max(v.Fresh, media.MinLiveTTL) // a file of age 0 is not one of unknown age
 	}
 	adjusted := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
-	mayBeIncomplete := cl == media.Segment && live && of.Chunked && hasAge && age < minCompleteAge
+	isYoung := hasAge && age < minCompleteAge
+	mayBeIncomplete := cl == media.Segment && live && of.Class == media.LiveMPD && isYoung
 	switch {
 	case v.Explicit:
-	case mayBeIncomplete:
+	case mayBeIncomplete && of.Chunked:
 		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, media.MinLiveTTL), false
+	case mayBeIncomplete: // players derive its name from the clock, and may be ahead of an upload
+		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, minCompleteAge), false
 	case info != nil && (info.Class == media.VODPlaylist || info.Class == media.StaticMPD):
 		adjusted.Fresh = min(adjusted.Fresh, c.endedTTL(info, m, a.key))
 	}
@@ -117,7 +120,8 @@ func (l *livePlaylistTracker) manifestOf(name string) *media.PlaylistSummary {
 	if of := l.streams.Lookup(name); of != nil {
 		return of
 	}
-	if name = media.TrimQuery(name); endsInNumber(name) {
+	name = media.TrimQuery(name)
+	if endsInNumber(name) {
 		return l.streams.Lookup(dirOf(name))
 	}
 	return nil

@@ -181,6 +181,20 @@ func TestSegmentsOfALiveMPD(t *testing.T) {
 	})
 }
 
+func TestSegmentThatIsBeingUploaded(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		o := &webRoot{}
+		r := startCache(t, o.ServeHTTP)
+		o.put("/i.mpd", templateMPD("dynamic", ""))
+		r.get("/i.mpd")
+		o.put("/1.ts", "half")
+		r.get("/1.ts")
+		pass(minCompleteAge)
+		o.put("/1.ts", "half and the rest")
+		r.expect(r.get("/1.ts"), 200, "half and the rest", "")
+	})
+}
+
 func TestNewUnlistedFileIsKeptForAMinute(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := &webRoot{}
