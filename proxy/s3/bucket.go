@@ -118,6 +118,7 @@ type Rejection struct {
 	Since time.Time
 }
 
+// Error names the error code and its remedy.
 func (r *Rejection) Error() string {
 	return fmt.Sprintf("the bucket rejects signed requests with %s; check %s", r.code, remedies[r.code])
 }
@@ -151,6 +152,9 @@ func (b *Bucket) Check(res *http.Response) error {
 	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
 	res.Header.Set("Content-Length", "0")
 	res.Header.Del("Content-Encoding")
+	if r := b.rejection.Load(); r != nil && code == "" && res.StatusCode == http.StatusForbidden {
+		return r // the response to HEAD has no code
+	}
 	isViewersChoice := code == "NoSuchBucket" && b.prefix == "/"
 	if remedies[code] == "" || isViewersChoice {
 		return nil

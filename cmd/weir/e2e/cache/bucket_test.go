@@ -92,6 +92,7 @@ func TestPrivateBucket(t *testing.T) {
 	for _, path := range []string{"/tv/a/film.mp4", "/vod/a/film/index.m3u8"} {
 		edge, admin := start("splitter,cache", strings.Replace(bucket.URLWithKeys(), harness.BucketSecret, "wrong", 1))
 		want("GET", edge+path, 502, "")
+		want("HEAD", edge+path, 502, "")
 		want("GET", admin+"/api/v1/alerts", 200, "check the secret key")
 	}
 }
