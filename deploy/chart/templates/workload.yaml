@@ -82,7 +82,8 @@ spec:
             matchLabels: {{- include "weir.selector" . | nindent 14 }}
       {{- end }}
       containers:
-        - name: weir
+        {{- /* Helm 3 and kubectl merge ports by number, and so lose one of WebRTC's two. A new name prevents that. */}}
+        - name: weir{{ if $webrtc.enabled }}-webrtc-{{ int $webrtc.port }}{{ end }}
           image: {{ print $repository ":" $tag | quote }}
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           args:

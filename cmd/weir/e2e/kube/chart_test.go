@@ -52,6 +52,23 @@ func TestVariants(t *testing.T) {
 	}
 }
 
+// kubectl apply merges the ports of a container by number, as Helm 3 does.
+func TestUpgradeAddsBothWebRTCPorts(t *testing.T) {
+	needCluster(t)
+	t.Parallel()
+	createNamespace(t, "ports", "privileged")
+	apply := func(value string, flags ...string) string {
+		workload := run(t, "", "helm",
+			helmArgs("template", "ports", "--show-only=templates/workload.yaml", "--set", value)...)
+		return run(t, workload, "kubectl", append(flags, "apply", "--namespace=ports", "--filename=-")...)
+	}
+	apply("nodeSelector.absent=label")
+	ports := apply("webrtc.enabled=true", "--dry-run=server", "--output=jsonpath={..ports[*].hostPort}")
+	if !strings.HasSuffix(ports, "8189 8189") {
+		t.Errorf("the host ports are %q", ports)
+	}
+}
+
 func TestWebRTCAddress(t *testing.T) {
 	needCluster(t)
 	t.Parallel()
