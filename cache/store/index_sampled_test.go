@@ -1,3 +1,7 @@
+//go:build !race
+
+// These simulations run on one goroutine, and take minutes under the race detector.
+
 package store
 
 import (
