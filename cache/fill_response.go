@@ -249,7 +249,8 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 		return
 	}
 	ttl := t.ruleTTL(m, status)
-	if m.HasRuleTTL = ttl > 0; m.HasRuleTTL {
+	m.HasRuleTTL = ttl > 0
+	if m.HasRuleTTL {
 		t.setRuleVerdict(m, ttl, h)
 		return
 	}

@@ -81,7 +81,8 @@ func (x *exchange) redirectTarget(to *url.URL) (next *origin, local string) {
 	if len(origins) == 0 || origins[0] == x.o {
 		return nil, ""
 	}
-	if next, local = x.edgePath(origins, to.EscapedPath()); next == nil {
+	next, local = x.edgePath(origins, to.EscapedPath())
+	if next == nil {
 		next = origins[0]
 	}
 	return next, local

@@ -24,7 +24,8 @@ func lookup(ctx context.Context, host string) ([]netip.Addr, error) {
 func dropUnroutedFamily(addrs []netip.Addr, hasRoute func(netip.Addr) bool) []netip.Addr {
 	isRouted := map[int]bool{} // by the length of an address
 	for _, a := range addrs {
-		if a = a.Unmap(); !isRouted[a.BitLen()] && hasRoute(a) {
+		a = a.Unmap()
+		if !isRouted[a.BitLen()] && hasRoute(a) {
 			isRouted[a.BitLen()] = true
 		}
 	}

@@ -97,7 +97,8 @@ func (c *viewerConn) askOrigin(
 	c.startUpstream(connCtx, uc)
 	a.tx = &originTransaction{conn: c, req: withoutDigest(refused.req), number: refused.number, upstream: uc}
 	if refused.req.Method == "SETUP" {
-		if a.transactionResult, answer = uc.describeLike(ctx, old); answer.Verdict != search.Served {
+		a.transactionResult, answer = uc.describeLike(ctx, old)
+		if answer.Verdict != search.Served {
 			return a, answer
 		}
 	}

@@ -111,7 +111,8 @@ type lifetime struct {
 }
 
 func (l *lifetime) Set(value string) (err error) {
-	if l.text = value; value == followOrigin {
+	l.text = value
+	if value == followOrigin {
 		return nil
 	}
 	if l.duration, err = source.ParseTimeshift(value); err != nil {

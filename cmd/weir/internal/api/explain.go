@@ -68,7 +68,8 @@ func (e *explainer) parse(text, method string) error {
 	if !httpguts.ValidHeaderFieldName(method) { // both are tokens
 		return badRequest("method must be an HTTP method such as GET")
 	}
-	switch method = strings.ToUpper(method); u.Scheme {
+	method = strings.ToUpper(method)
+	switch u.Scheme {
 	case "", "http", "https":
 		e.Protocol = "http"
 		e.Path, err = proxy.CleanHTTPPath(u.EscapedPath())
@@ -178,7 +179,8 @@ func (e *explainer) explainOutput(route proxy.Route) {
 
 // explainFile explains a URL that the given mode fetches from its upstream.
 func (e *explainer) explainFile(mode string) {
-	switch e.Mode = mode; {
+	e.Mode = mode
+	switch {
 	case mode == "":
 		e.Reason = "the URL names no stream, and files need cache or passthrough in -mode"
 		return
@@ -217,7 +219,8 @@ func (e *explainer) explainKey(k keys.Key) {
 			keyed[i] = name + "=***"
 		}
 	}
-	if e.CacheKey = name; hasQuery {
+	e.CacheKey = name
+	if hasQuery {
 		e.CacheKey += "?" + strings.Join(keyed, "&")
 	}
 }
