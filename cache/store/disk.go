@@ -156,7 +156,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	} else {
 		d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	}
-	d.fs = fileSystem{create: createFile, rename: os.Rename, remove: os.Remove, free: diskspace.Of}
+	d.fs = fileSystem{create: createFile, rename: renameFile, remove: os.Remove, free: diskspace.Of}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
 	switch err := d.lockDir(); {

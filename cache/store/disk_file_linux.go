@@ -3,18 +3,14 @@ package store
 import (
 	"os"
 	"syscall"
-
-	"weir/proxy/host"
 )
 
-// allocate preallocates a file, to avoid fragmentation and to detect a full disk before writing. It does nothing on
-// file systems without fallocate.
-func allocate(f *os.File, size int64) error {
-	err := syscall.Fallocate(int(f.Fd()), 0, 0, size)
-	if host.IsDiskFull(err) {
-		return &os.PathError{Op: "fallocate", Path: f.Name(), Err: err}
+// renameFile is os.Rename without the lstat that looks for a directory at the target.
+func renameFile(from, to string) error {
+	if syscall.Rename(from, to) == nil {
+		return nil
 	}
-	return nil
+	return os.Rename(from, to) // retries after EINTR, and names the files in its error
 }
 
 // openRegular is os.OpenFile without the five system calls that try to add the file to the poller.

@@ -6,7 +6,6 @@ import (
 	"testing/synctest"
 )
 
-// On a file system without fallocate, ENOSPC occurs during the write.
 func TestDiskFullWhileWriting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := startDisk(t, DiskOptions{Dir: t.TempDir()}, func(d *Disk) {

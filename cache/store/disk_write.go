@@ -200,7 +200,7 @@ func (d *Disk) create(h *fileHeader, head, body []byte) error {
 	if err != nil {
 		return err
 	}
-	err = errors.Join(writeFile(f, h, head, body), f.Close())
+	err = errors.Join(writeFile(f, head, body), f.Close())
 	if err == nil {
 		err = d.fs.rename(temp, name)
 	}
@@ -212,10 +212,8 @@ func (d *Disk) create(h *fileHeader, head, body []byte) error {
 	return nil
 }
 
-func writeFile(f *os.File, h *fileHeader, head, body []byte) error {
-	if err := allocate(f, h.bodyOffset+h.length); err != nil {
-		return err
-	}
+// writeFile does not preallocate. File systems with delayed allocation place a file of two writes as well without it.
+func writeFile(f *os.File, head, body []byte) error {
 	if _, err := f.Write(head); err != nil {
 		return err
 	}
