@@ -95,7 +95,7 @@ func (p *reconnectSupervisor) describeInOrder(
 	})
 	result, rank := error(&proxy.Refusal{Reason: proxy.OriginDown}), len(all)
 	for len(queue) > 0 && ctx.Err() == nil {
-		o, limit := queue[0], 2*p.cfg.Timeout
+		o, limit := queue[0], p.openTimeout()
 		if len(queue) > 1 && p.failedAt(o, now).IsZero() { // one that is merely slow gets more time in the next round
 			limit = p.cfg.Timeout
 		}

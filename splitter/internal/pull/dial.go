@@ -210,24 +210,22 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	return err
 }
 
-// keyframeMargin lets the default timeout outlast x264's default GOP, for RTMP origins without a GOP cache.
+// keyframeMargin lets the default timeout outlast x264's default GOP, for RTMP servers without a GOP cache.
 const keyframeMargin = 2 * time.Second
 
 // openTimeout returns how long all servers together may take to describe the stream.
-func (p *reconnectSupervisor) openTimeout() time.Duration {
-	if p.mayUseRTMP() {
-		return 2*p.cfg.Timeout + keyframeMargin
-	}
-	return 2 * p.cfg.Timeout
-}
+func (p *reconnectSupervisor) openTimeout() time.Duration { return 2*p.cfg.Timeout + keyframeMargin }
 
 // describeTimeout returns how long a connection may take to describe the stream.
 func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Duration {
-	d := p.openTimeout()
+	d := 2 * p.cfg.Timeout
+	if proxy.Schemes[conn.link.URL.Scheme].Protocol == "rtmp" {
+		d = p.openTimeout()
+	}
 	switch {
 	case conn.isRTMPOrigin(): // it delays no other origin, and may have to wait for a keyframe
 	case conn.mayAwaitSilentOrigins():
-		return min(d, conn.responseTimeout())
+		return p.openTimeout()
 	case conn.isPeer():
 		return min(d, p.PeerTimeout)
 	case !conn.link.Dialed() && conn.link.URL.Scheme != "file": // a UDP source needs no round trips
@@ -249,7 +247,7 @@ func (s *upstreamSession) mayAwaitSilentOrigins() bool {
 // responseTimeout returns how long the server may take for each response.
 func (s *upstreamSession) responseTimeout() time.Duration {
 	if s.mayAwaitSilentOrigins() {
-		return s.sup.cfg.Timeout + 2*silenceDelay // it asks its backups that much later
+		return s.sup.openTimeout() // it may wait for a keyframe; the cluster detects an edge that hangs
 	}
 	return s.sup.cfg.Timeout
 }
