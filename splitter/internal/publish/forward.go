@@ -113,7 +113,7 @@ func (w *forwarder) run(s *session, input *live.Feed) error {
 		if w.push.Bytes() > sent {
 			failingSince = time.Time{}
 		}
-		if err != nil && w.isAtOtherEdge() { // MediaMTX has replaced it, and a redial would undo that
+		if err != nil && w.isReplaced(s.running) {
 			return errReplaced
 		}
 		if err != nil {
@@ -127,6 +127,12 @@ func (w *forwarder) run(s *session, input *live.Feed) error {
 		}
 	}
 	return nil
+}
+
+// isReplaced reports whether an origin has accepted the same encoder through another edge. MediaMTX then closes the
+// older connection, and a redial would close the newer one.
+func (w *forwarder) isReplaced(ctx context.Context) bool {
+	return w.isAtOtherEdge() && proxy.Sleep(ctx, gossipDelay) && w.hub.placements.IsHeld(w.target.Path)
 }
 
 // isFinal reports whether another attempt would fail like one with err. If the name is in use, the origin may not have

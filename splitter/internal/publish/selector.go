@@ -20,7 +20,7 @@ import (
 )
 
 const (
-	// gossipDelay is how long a viewer of a cluster waits for a publisher to be announced, before it gets a 404.
+	// gossipDelay is how long the announcement of a publisher may take. A viewer waits as long before it gets a 404.
 	gossipDelay = time.Second
 	// pollInterval is how often a selector that lacks a publisher looks for one at other edges.
 	pollInterval = 100 * time.Millisecond

@@ -35,6 +35,11 @@ func (p *Placements) announce(path, origin string) (withdraw func()) {
 	return p.neighbors.Directory.Announce(placementKey(path), rank)
 }
 
+// IsHeld reports whether another edge is sending the stream at path to an origin.
+func (p *Placements) IsHeld(path string) bool {
+	return p.neighbors.Directory != nil && len(p.neighbors.Directory.Holders(placementKey(path))) > 0
+}
+
 // Remember records the origin of a stream that another process of this node sends.
 func (p *Placements) Remember(path, origin string) {
 	if isLast := p.matcher(path); isLast == nil || !isLast(origin) {
