@@ -7,8 +7,7 @@ import (
 	"weir/proxy/poison"
 )
 
-// A Buffer is reusable memory for an item that has a single reader. Without reuse, such items are most of the garbage
-// of many streams, and a second copy of each GOP.
+// A Buffer is reusable memory for an item. Without reuse, items are most of the garbage of many streams.
 type Buffer struct{ Bytes []byte }
 
 // freeBuffers holds released buffers. Pool n has those of 2^n bytes.

@@ -194,12 +194,14 @@ func (t *responseTap) watch(b []byte) {
 		return
 	}
 	ctx, cancel := context.WithCancel(t.req.Context())
+	stopped := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() { t.prepare(ctx) })
-	t.stopPreparing = func() {
+	wg.Go(func() { t.prepare(ctx, stopped) })
+	t.stopPreparing = sync.OnceFunc(func() {
 		cancel()
+		close(stopped)
 		wg.Wait()
-	}
+	})
 }
 
 func (t *responseTap) stopWatching() {
@@ -209,8 +211,9 @@ func (t *responseTap) stopWatching() {
 	}
 }
 
-// prepare keeps the seam attached to the feed until ctx is done, if the URL proves to be live.
-func (t *responseTap) prepare(ctx context.Context) {
+// prepare keeps the seam attached to the feed until stopped is closed, if the URL proves to be live. The seam may
+// still read the packager's memory when ctx is done.
+func (t *responseTap) prepare(ctx context.Context, stopped <-chan struct{}) {
 	defer proxy.Recover(t.sharer.Log, proxy.ScopeHTTP, nil)
 	for !t.isLive(ctx) {
 		if !proxy.Sleep(ctx, time.Second) {
@@ -228,7 +231,7 @@ func (t *responseTap) prepare(ctx context.Context) {
 	}
 	defer detach()
 	t.feed.Store(f)
-	<-ctx.Done()
+	<-stopped
 }
 
 // isLive reports whether a probe, of this viewer or another, has found the URL to be live.
