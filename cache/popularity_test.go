@@ -96,10 +96,12 @@ func TestUnwatchedWarmTitlesGiveWay(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveLibrary, smallTiers(t.TempDir()))
-		r.play("unwatched", 132, "User-Agent", warmUserAgent)
-		r.play("watched", 60)
-		r.play("watched", 60)
-		r.play("watched", 60)
+		for range 2 {
+			r.play("unwatched", 132, "User-Agent", warmUserAgent)
+		}
+		for range 3 {
+			r.play("watched", 60)
+		}
 		r.expectCached("watched", 60)
 	})
 }

@@ -29,10 +29,13 @@ func (o *Object) popularityKey(n int) popularity.Key { return popularity.KeyOf(o
 
 func (o *Object) count(n int, isMiss bool) {
 	if e := o.tiers.RAM.estimate; e != nil {
-		e.Count(popularity.Request{
-			Key: o.popularityKey(n), Size: max(o.meta().ChunkLen(n), diskBlock),
-			IsCopy: o.traits.IsCopy, IsMiss: isMiss,
-		})
+		e.Count(o.request(n, isMiss))
+	}
+}
+
+func (o *Object) request(n int, isMiss bool) popularity.Request {
+	return popularity.Request{
+		Key: o.popularityKey(n), Size: max(o.meta().ChunkLen(n), diskBlock), IsCopy: o.traits.IsCopy, IsMiss: isMiss,
 	}
 }
 
@@ -62,7 +65,7 @@ func (r *Reader) count(s *chunkLocation, n int64) {
 		return
 	}
 	if e := o.tiers.RAM.estimate; e != nil && r.IsWarming {
-		e.Warm(o.popularityKey(s.n))
+		e.Warm(o.request(s.n, s.isUnread))
 	}
 	o.countRead(s)
 }

@@ -131,8 +131,14 @@ func (e *Estimate) set(k Key, count float64) {
 	}
 }
 
-// Warm ranks a chunk above all scores for as long as LRU would keep it without another request.
-func (e *Estimate) Warm(k Key) { e.warmed.add(k.chunk, e.counts.cells()) }
+// Warm ranks a chunk above all scores for as long as LRU would keep it without another request. A chunk that was
+// already stored ages the other warmed chunks, as a miss does.
+func (e *Estimate) Warm(r Request) {
+	if !r.IsMiss {
+		e.warmed.age(int64(r.Size), e.capacity.Load())
+	}
+	e.warmed.add(r.Key.chunk, e.counts.cells())
+}
 
 // Rank is like Score, but also considers Warm.
 func (e *Estimate) Rank(k Key) float64 {

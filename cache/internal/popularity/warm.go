@@ -3,9 +3,9 @@ package popularity
 // warmTicks is how many ticks a chunk stays in a warmSet.
 const warmTicks = 256
 
-// A warmSet holds the chunks that were stored ahead of their viewers, until the cache has missed as many bytes as it
-// holds. They get no higher count, because any client can ask for this, and they would then keep out titles that have
-// viewers. The set takes no memory before its first use.
+// A warmSet holds the chunks that were stored ahead of their viewers, until the cache has missed or warmed as many
+// bytes as it holds. They get no higher count, because any client can ask for this, and they would then keep out titles
+// that have viewers. The set takes no memory before its first use.
 type warmSet struct {
 	chunks   table
 	progress byteClock
@@ -17,7 +17,7 @@ func (s *warmSet) add(chunk uint32, cells int) {
 	s.chunks.set(chunk, maxCount)
 }
 
-// age records a miss of n bytes.
+// age records that n bytes have been missed or warmed.
 func (s *warmSet) age(n, capacity int64) {
 	if s.isInUse() {
 		s.chunks.now.Add(uint32(s.progress.advance(n, capacity/warmTicks)))
