@@ -188,6 +188,13 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 		if errors.Is(err, errTrialPassed) {
 			return p.failBack(ctx, conn)
 		}
+		if errors.Is(err, errStalled) && conn.mayHaveStalledEncoder() {
+			next, err := p.outwaitEncoder(ctx, conn, err)
+			if next != nil || err != nil {
+				return next, err
+			}
+			continue
+		}
 		move, ok := errors.AsType[moveError](err)
 		if !ok {
 			return nil, err

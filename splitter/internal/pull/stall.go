@@ -198,6 +198,9 @@ func (s *upstreamSession) checkStall(start, now time.Time) error {
 		!s.hasAlternative() {
 		return nil
 	}
+	if s.isPeer() && s.sup.mayUseRTMP() { // that edge waits for the encoder, and searches the other origins
+		return nil
+	}
 	s.sup.stall.TolerateGap(d)
 	return fmt.Errorf("silent for %v: %w", d.Round(time.Millisecond), errStalled)
 }

@@ -79,6 +79,37 @@ func TestViewersFollowAStreamBetweenRTMPOrigins(t *testing.T) {
 	wantPullFrom(a)
 }
 
+// A pull keeps its session while the encoder stalls, until another origin has the stream.
+func TestEncoderStallsAtAnRTMPOrigin(t *testing.T) {
+	harness.NeedPlayer(t, "ffmpeg")
+	t.Parallel()
+	a, b := startNginxOrigin(t), startNginxOrigin(t)
+	edge := harness.StartFleet(t, 1, "-admission.shed-cpu=0", "-splitter.timeout=10m",
+		"-origin=rtmp://"+a.addr, "-origin=rtmp://"+b.addr).Edges[0]
+	encoder := a.publish(t)
+	t.Cleanup(encoder.Kill) // it ends frozen
+	viewers := []*edgetest.Watcher{edgetest.Watch(t, edge.RTSP+"/live/a", "tcp")}
+	edgetest.WaitForPackets(t, viewers, 1, 50)
+	dials := slices.DeleteFunc(edge.List("/origins", "name", "dials"), func(row string) bool {
+		return !strings.HasPrefix(row, a.addr)
+	})
+
+	encoder.Signal(syscall.SIGSTOP)
+	proxytest.WaitFor(t, "a search at the other origin", func() bool {
+		return slices.Contains(edge.List("/origins", "name", "sessions"), b.addr+" 1")
+	})
+	encoder.Signal(syscall.SIGCONT)
+	edgetest.WaitForPackets(t, viewers, 1, 50)
+	if now := edge.List("/origins", "name", "dials"); !slices.Contains(now, dials[0]) {
+		t.Errorf("the dials have gone from %v to %v", dials, now)
+	}
+
+	encoder.Signal(syscall.SIGSTOP)
+	b.publish(t)
+	edgetest.WaitForPackets(t, viewers, 0, 100)
+	edgetest.WaitForPackets(t, viewers, 1, 100)
+}
+
 // The edge does not wait for the old tracks at an origin that has never had the stream.
 func TestTracksChangeAtAnRTMPOrigin(t *testing.T) {
 	harness.NeedPlayer(t, "ffmpeg")
