@@ -75,7 +75,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	_, claims := p.feed.Claim()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
-		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: p.hasPlayed,
+		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: !s.wantsGOPCache(),
 		HasAlternative: s.hasAlternative, Hops: p.feed.Hops(s.isPeer()), RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(),
@@ -279,6 +279,21 @@ func (s *upstreamSession) closeSource() {
 	if s.source, s.ended = nil, nil; source != nil {
 		source.Close()
 	}
+}
+
+// wantsGOPCache reports whether viewers lack what another edge or process has in its GOP cache.
+func (s *upstreamSession) wantsGOPCache() bool {
+	p := s.sup
+	switch {
+	case !p.hasPlayed:
+		return true
+	case s.link.Own:
+		return p.splicer != nil // which drops what they have
+	case p.feed.State() != live.Away || s.link.Origin == p.outage.origin:
+		return false
+	}
+	// That edge has just taken the pull over. These sources are described by their first keyframe, so it has passed.
+	return p.mayUseRTMP() || p.feed.IsResponse()
 }
 
 // mute returns when the connection passes no more media to the flow.
