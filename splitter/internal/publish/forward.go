@@ -54,7 +54,7 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 	h := p.hub
 	target := &push.OriginTarget{
 		Upstream: h.cfg.Upstream, Connect: h.cfg.ConnectOrigin, Placements: h.placements,
-		Path: v.Path, Query: v.Query, IsTrusted: v.CanWrite,
+		Path: v.Path, Query: v.Query, IsTrusted: v.CanWrite, PauseTimeout: h.cfg.Timeout,
 	}
 	login := http.Request{Header: http.Header{"Authorization": {v.Authorization}}} // empty if it was for Weir
 	if user, password, ok := login.BasicAuth(); ok {

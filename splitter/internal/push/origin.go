@@ -29,6 +29,8 @@ const (
 	// healthInterval is how often a push checks whether its origin counts as dead. Writes to one that hangs succeed
 	// until the socket buffers are full.
 	healthInterval = time.Second
+	// backlogDelay is how long the frames that have piled up in a pause get to arrive.
+	backlogDelay = 200 * time.Millisecond
 	// moveInterval is how often a push tries to leave an origin that drains.
 	moveInterval = 5 * time.Second
 )
@@ -38,8 +40,8 @@ const (
 type OriginSession interface {
 	// Publish returns when the origin has accepted the stream.
 	Publish(context.Context) error
-	// Send sends a feed from its last keyframe to its end. Once mustMove reports true, it returns ErrMoved before the
-	// next keyframe.
+	// Send sends a feed from its last keyframe to its end. It calls mustMove between writes. Once that reports true,
+	// it returns ErrMoved before the next keyframe.
 	Send(ctx context.Context, f *live.Feed, p *Push, mustMove func() bool) error
 	// IsStalled reports whether the origin has stopped reading. It may be called during Send.
 	IsStalled() bool
@@ -56,6 +58,7 @@ var (
 	ErrRejected = errors.New("the origin has refused the stream")
 
 	errOriginGone = errors.New("it does not respond")
+	errPaused     = errors.New("the stream has paused")
 )
 
 // Rejection returns the refusal for an encoder whose origin has rejected it. text must not contain the stream key.
@@ -70,6 +73,9 @@ type OriginTarget struct {
 	Upstream   proxy.Upstream
 	Connect    ConnectFunc
 	Placements *Placements
+	// PauseTimeout is the longest pause after which the backlog is sent. After a longer one, pulls have reconnected,
+	// and would take the backlog for live media.
+	PauseTimeout time.Duration
 
 	Path, Query string        // both may be secret
 	User        *url.Userinfo // the encoder's login for the origin; may be nil
@@ -236,6 +242,9 @@ func (t *OriginTarget) Send(ctx context.Context, f *live.Feed, p *Push) error {
 	switch {
 	case err == nil, errors.Is(err, ErrMoved):
 		return err
+	case errors.Is(err, errPaused):
+		proxy.Sleep(ctx, backlogDelay)
+		return ErrMoved
 	case next != nil:
 		return ErrMoved
 	case errors.Is(err, errOriginGone), errors.Is(err, os.ErrDeadlineExceeded):
@@ -265,7 +274,14 @@ func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, 
 		defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
 		successor.Store(t.awaitDrain(ctx, c.link, p))
 	})
-	err = c.Send(ctx, f, p, func() bool { return successor.Load() != nil })
+	var lastWrite time.Time
+	err = c.Send(ctx, f, p, func() bool {
+		if !lastWrite.IsZero() && time.Since(lastWrite) > t.PauseTimeout {
+			cancel(errPaused)
+		}
+		lastWrite = time.Now()
+		return successor.Load() != nil
+	})
 	cancel(nil)
 	wg.Wait()
 	return successor.Load(), err

@@ -292,6 +292,9 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		} else if mustMove() && b == from.Start(expired) {
 			return push.ErrMoved
 		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
 		pooled := backlog.NewBuffer(len(b.Bytes) + chunkOverhead)
 		defer pooled.Release()
 		buf = pooled.Bytes
