@@ -77,12 +77,13 @@ func (e *encoder) awaitThaw(ctx context.Context) (hasHung bool) {
 // A muxFunc appends a frame, whose PTS counts from the start of the connection.
 type muxFunc func(b []byte, f frame, pts time.Duration) []byte
 
-// send writes frames until the encoder fails or ctx is done, and then returns nil. Sources start within a GOP.
+// send writes frames until the encoder fails or ctx is done, and then returns nil. Sources start within a GOP,
+// unless viewers may get their bytes unchanged.
 func (e *encoder) send(ctx context.Context, w io.Writer, mux muxFunc) error {
 	e.sessions.Add(1)
 	defer e.sessions.Add(-1)
 	first := label{n: int(e.bed.now()/period[video]) + 1}
-	startsAtKey := e.isPublisher() || !e.isPulled()
+	startsAtKey := e.isPublisher() || !e.isPulled() || e.kind == endless
 	for startsAtKey && !first.isKey() {
 		first.n++
 	}
