@@ -106,7 +106,8 @@ func (r *viewerRoute) startCounter(t *testing.T, origin string) string {
 		}
 		r.requests++
 		fmt.Fprintln(&r.log, time.Now().Format("04:05.000"), res.Request.URL.RequestURI(), res.StatusCode)
-		if res.StatusCode/100 == 2 && !playlist.Of(path).IsManifest() {
+		isCORSProbe := res.Request.Header.Get("Range") == "bytes=0-0"
+		if res.StatusCode/100 == 2 && !playlist.Of(path).IsManifest() && !isCORSProbe {
 			r.fetches[path]++
 		}
 		return nil
@@ -179,7 +180,11 @@ func (p *pair) compareBroadcast(t *testing.T, number int, crashes bool) {
 	b.end(crashes)
 	direct := screens[0]
 	proxytest.WaitFor(t, "the direct player comes to rest", func() bool { return direct.idleTime() > quietPeriod })
-	waitForFrame(t, screens, direct.last()-frameID(p.player.droppedFrames))
+	last := direct.last() - frameID(p.player.droppedFrames)
+	if !direct.hasEnded.Load() {
+		last -= frameID(p.player.heldFrames)
+	}
+	waitForFrame(t, screens, last)
 	for _, s := range screens[1:] {
 		if err := compareFrames(s.shown(), direct.shown(), p.player.droppedFrames); err != nil {
 			t.Errorf("%s: %v", s.route, err)
