@@ -33,7 +33,7 @@ run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 # strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
 strict() {
 	local own="$abr|$differential|$encoders|$past|$releases|$webrtc"
-	run -parallel 1 -skip "$own|^Test(Helper|BaselineServer)Process$" "$e2e/$1" -args -strict "${@:2}"
+	run -parallel 1 -skip "$own|^Test(Helper|BaselineServer)Process$" "$e2e/$1" -args -strict -releases "${@:2}"
 }
 
 part_bench() { strict bench -arrivals 10m -seeks 1m; }
