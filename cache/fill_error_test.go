@@ -137,6 +137,16 @@ func TestAgeOfACDNLeavesOwnLifetimes(t *testing.T) {
 	}
 }
 
+func TestSegmentThatArrivesExpiredIsShared(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText("media", "Age", "100", "Cache-Control", "max-age=60"))
+		r.get("/1.ts")
+		r.expect(r.get("/1.ts"), 200, "media", "hit; ttl=2")
+		pass(expiredMediaTTL)
+		r.expect(r.get("/1.ts"), 200, "media", "fwd=stale")
+	})
+}
+
 // Azure Blob Storage answers anonymous clients in its oldest API version.
 func TestUnquotedETag(t *testing.T) {
 	inBubble(t, func(t bubble) {

@@ -261,11 +261,17 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 	m.Verdict.Fresh = max(m.Verdict.Fresh, t.result.retryAfter)
 	m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
 	isOriginLifetime := byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh
-	isExpiredPlaylist := m.Class.IsLive() && m.Age >= m.Verdict.Fresh && t.c.hasMediaRules(m.Class)
-	if !isOriginLifetime || isExpiredPlaylist {
+	isExpiredMedia := m.Age >= m.Verdict.Fresh && t.c.hasMediaRules(m.Class)
+	switch {
+	case !isOriginLifetime, isExpiredMedia && m.Class.IsLive():
 		m.Age = t.ageWithinOwnTTL(m, h)
+	case isExpiredMedia && h["Age"] != nil && !m.Verdict.Must:
+		m.Age = max(t.ageWithinOwnTTL(m, h), m.Verdict.Fresh-expiredMediaTTL)
 	}
 }
+
+// expiredMediaTTL is how long viewers share media that has outlived its max-age at a CDN.
+const expiredMediaTTL = 2 * time.Second
 
 // ageWithinOwnTTL returns the initial age of a response whose lifetime the edge has chosen. The time in a peer's cache
 // counts. A CDN has its own lifetimes, and may report an Age that would make every response arrive stale; that Age
