@@ -13,6 +13,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/egress"
 	"weir/proxy/forward"
 	"weir/proxy/login"
 	"weir/proxy/playlist"
@@ -225,7 +226,11 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 func (o *origin) roundTrip(out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	o.awaitingHeader.Add(1)
 	defer o.awaitingHeader.Add(-1)
-	return httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
+	res, err := httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
+	if o.Proxy != nil {
+		return egress.Check(res, err)
+	}
+	return res, err
 }
 
 // reportError records err as a failure of o if the origin is at fault, and returns err. Dial errors have already been

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 )
 
@@ -77,6 +78,16 @@ func TestOriginsBehindAProxy(t *testing.T) {
 		"-origin", "http://a.invalid")
 	if _, got := exchangeWith(t, direct, "GET /a"); got != "/a" {
 		t.Errorf("without the option, the request is for %q", got)
+	}
+
+	for _, name := range []string{"HTTP_PROXY", "http_proxy"} {
+		t.Setenv(name, "http://u:wrong@"+forwarder.Listener.Addr().String())
+	}
+	b = httpBalancer(t, "-origin", "http://a.invalid#proxy")
+	proxytest.Background(t, b.Run)
+	_, err := b.RoundTrip(httptest.NewRequest(http.MethodGet, "/a", nil))
+	if proxy.Refused(err).Reason != proxy.OriginBad || !strings.Contains(fmt.Sprint(err), "HTTP_PROXY") {
+		t.Errorf("with a wrong password: %v", err)
 	}
 }
 

@@ -78,6 +78,17 @@ func (p *Proxy) Request(req *http.Request) *http.Request {
 	return &out
 }
 
+var errLogin = errors.New("the proxy responds with 407; check the user and password in HTTP_PROXY")
+
+// Check takes the result of a request through a proxy, and turns a refused login into an error.
+func Check(res *http.Response, err error) (*http.Response, error) {
+	if err == nil && res.StatusCode == http.StatusProxyAuthRequired {
+		res.Body.Close() //nolint:errcheck // the response is discarded
+		return nil, errLogin
+	}
+	return res, err
+}
+
 const maxConnectResponse = 64 << 10
 
 // Tunnel turns c, a connection to the proxy, into one to the TLS server at addr (RFC 9110 §9.3.6).

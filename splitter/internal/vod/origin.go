@@ -83,6 +83,9 @@ func (a *originAccess) roundTrip(req *http.Request, transport http.RoundTripper)
 		transport = a.proxied
 	}
 	res, err := transport.RoundTrip(req)
+	if a.proxied != nil {
+		res, err = egress.Check(res, err)
+	}
 	if err == nil && a.bucket != nil {
 		err = a.bucket.Check(res)
 	}
