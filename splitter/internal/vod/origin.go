@@ -15,6 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/egress"
 	"weir/proxy/s3"
+	"weir/proxy/search"
 	"weir/proxy/tcp"
 )
 
@@ -121,7 +122,7 @@ func newTransport() *http.Transport {
 // proxyFile forwards a request for a source file to its origin. It hides the HLS content type, so that the cache does
 // not treat a source playlist as one for players.
 func (l *Library) proxyFile(req *http.Request, m *mount, at string) (*http.Response, error) {
-	res, err := l.requestOrigin(req, m, at)
+	res, err := l.requestFile(req, m, at)
 	if err != nil {
 		return nil, err
 	}
@@ -133,6 +134,19 @@ func (l *Library) proxyFile(req *http.Request, m *mount, at string) (*http.Respo
 		res.Header.Set("Content-Type", "application/octet-stream")
 	}
 	return res, nil
+}
+
+// requestFile is requestOrigin, but tries a literal + if the origin has no file with an escaped one. Some origins do
+// not decode paths, and S3's own links have a + for each space.
+func (l *Library) requestFile(req *http.Request, m *mount, at string) (*http.Response, error) {
+	res, err := l.requestOrigin(req, m, at)
+	name, _, _ := strings.Cut(at, "?")
+	hasOtherSpelling := m.access.bucket == nil && strings.Contains(name, "%2B")
+	if err != nil || !hasOtherSpelling || search.OfHTTP(res).Verdict != search.Lacks {
+		return res, err
+	}
+	res.Body.Close() //nolint:errcheck // the body is not needed
+	return l.requestOrigin(req, m, strings.ReplaceAll(name, "%2B", "+")+at[len(name):])
 }
 
 func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.Response, error) {

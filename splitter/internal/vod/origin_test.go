@@ -15,7 +15,7 @@ import (
 func TestObjectStoreBehindAProxy(t *testing.T) {
 	store := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.RequestURI {
-		case "http://store.invalid/a%2Bb.mp4", "http://store.invalid/a%2Bb.en.srt":
+		case "http://store.invalid/a%2Bb.mp4", "http://store.invalid/a%2Bb.en.srt", "http://store.invalid/c+d.mp4":
 			w.Header().Set("Age", "7200")
 		case "http://store.invalid/busy.mp4":
 			w.Header().Set("Retry-After", "7")
@@ -43,6 +43,7 @@ func TestObjectStoreBehindAProxy(t *testing.T) {
 	}
 	proxytest.Must(t, get("/a+b", 0))
 	proxytest.Must(t, get("/a+b", maxVariants))
+	proxytest.Must(t, get("/c+d", 0))
 	if err := get("/missing", 0); !errors.Is(err, errNoAsset) {
 		t.Errorf("a missing key: %v", err)
 	}
