@@ -293,7 +293,8 @@ func (s *upstreamSession) wantsGOPCache() bool {
 		return false
 	}
 	// That edge has just taken the pull over. These sources are described by their first keyframe, so it has passed.
-	return p.mayUseRTMP() || p.feed.IsResponse()
+	hasVideo := slices.ContainsFunc(p.feed.SDP.Media, func(m sdp.Media) bool { return m.Type == "video" })
+	return hasVideo && (p.mayUseRTMP() || p.feed.IsResponse())
 }
 
 // mute returns when the connection passes no more media to the flow.
