@@ -124,13 +124,13 @@ type framePlayer struct {
 	hasDASH bool
 	// droppedFrames is how many successive frames it may leave out to keep time. That is less than a segment.
 	droppedFrames int
-	// heldFrames is how many it may fetch without showing them. Once VLC has run dry, one segment does not restart it.
+	// heldFrames is how many it may fetch without showing them. Once VLC has run dry, one reload may not restart it.
 	heldFrames int
 }
 
 var framePlayers = []framePlayer{
 	{name: "ffmpeg", play: showWithFFmpeg, hasDASH: true},
-	{name: "vlc", play: showWithVLC, hasDASH: true, droppedFrames: frameRate - 1, heldFrames: frameRate},
+	{name: "vlc", play: showWithVLC, hasDASH: true, droppedFrames: frameRate - 1, heldFrames: 5 * frameRate},
 	{name: "hls.js", play: showWithHLSJS, droppedFrames: frameRate - 1},
 }
 

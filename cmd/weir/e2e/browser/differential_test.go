@@ -69,6 +69,7 @@ type viewerRoute struct {
 	mu       sync.Mutex
 	requests int
 	fetches  map[string]int // of each segment's body
+	latest   string         // of those segments
 
 	log proxytest.TailBuffer
 }
@@ -109,6 +110,7 @@ func (r *viewerRoute) startCounter(t *testing.T, origin string) string {
 		isCORSProbe := res.Request.Header.Get("Range") == "bytes=0-0"
 		if res.StatusCode/100 == 2 && !playlist.Of(path).IsManifest() && !isCORSProbe {
 			r.fetches[path]++
+			r.latest = path
 		}
 		return nil
 	}
@@ -181,8 +183,9 @@ func (p *pair) compareBroadcast(t *testing.T, number int, crashes bool) {
 	direct := screens[0]
 	proxytest.WaitFor(t, "the direct player comes to rest", func() bool { return direct.idleTime() > quietPeriod })
 	last := direct.last() - frameID(p.player.droppedFrames)
-	if !direct.hasEnded.Load() {
+	if p.player.heldFrames > 0 && !direct.hasEnded.Load() {
 		last -= frameID(p.player.heldFrames)
+		p.waitForLastSegment(t)
 	}
 	waitForFrame(t, screens, last)
 	for _, s := range screens[1:] {
@@ -194,6 +197,21 @@ func (p *pair) compareBroadcast(t *testing.T, number int, crashes bool) {
 		}
 	}
 	p.compareRequests(t)
+}
+
+// waitForLastSegment waits until every route has fetched the last segment of the direct one.
+func (p *pair) waitForLastSegment(t *testing.T) {
+	direct := p.routes[0]
+	direct.mu.Lock()
+	last := direct.latest
+	direct.mu.Unlock()
+	for _, r := range p.routes[1:] {
+		proxytest.WaitFor(t, r.name+" fetches "+last, func() bool {
+			r.mu.Lock()
+			defer r.mu.Unlock()
+			return r.fetches[last] > 0
+		})
+	}
 }
 
 func waitForFrame(t *testing.T, screens []*screen, id frameID) {
@@ -208,17 +226,21 @@ func waitForFrame(t *testing.T, screens []*screen, id frameID) {
 	}
 }
 
-// compareFrames returns an error if got starts in an older broadcast than direct, or has a jump that direct lacks.
+// compareFrames returns an error if got starts in an older broadcast than direct, or has a jump that direct lacks. A
+// player that keeps time may be off by dropped frames in either direction, as when hls.js seeks to the live edge.
 func compareFrames(got, direct []frameID, dropped int) error {
 	if got[0].broadcast() < direct[0].broadcast() {
 		return fmt.Errorf("the player starts at %v", got[0])
 	}
+	isNear := func(a, b frameID) bool { return int(max(a-b, b-a)) <= dropped }
 	for i := 1; i < len(got); i++ {
 		from, to := got[i-1], got[i]
-		isSmooth := to > from && int(to-from) <= 1+dropped
-		at := slices.Index(direct[:len(direct)-1], from)
-		isAsDirect := at >= 0 && direct[at+1] == to
-		if !isSmooth && !isAsDirect {
+		isExpected := isNear(from+1, to)
+		for j := 1; j < len(direct) && !isExpected; j++ {
+			isJump := !isNear(direct[j-1]+1, direct[j])
+			isExpected = isJump && isNear(direct[j-1], from) && isNear(direct[j], to)
+		}
+		if !isExpected {
 			return fmt.Errorf("the player jumps from %v to %v", from, to)
 		}
 	}
