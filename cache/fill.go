@@ -99,7 +99,7 @@ func (c *Cache) joinFill(
 			want = nil
 		}
 		stale := cached
-		if stale != nil && (rules.ConditionalHeader(of.Header) == nil || of.Status >= http.StatusBadRequest) {
+		if stale != nil && !of.hasUsableValidator() {
 			stale = nil
 		}
 		f, first = c.newFill(a, stale, want, leader), true
@@ -156,6 +156,15 @@ func (f *cacheFill) onEarlyHints(code int, h textproto.MIMEHeader) error {
 		proxy.TrySend(f.hints, http.Header(h)) // hints are optional
 	}
 	return nil
+}
+
+// hasUsableValidator reports whether a 304 would prove the object unchanged. It would not for a live manifest that was
+// fetched in the second of its last write (RFC 9110 §8.8.2.2): nginx derives its ETag from that second and the size.
+func (m *objectMetadata) hasUsableValidator() bool {
+	if age, ok := m.fileAge(); ok && age < time.Second && m.Class.IsLive() {
+		return false
+	}
+	return rules.ConditionalHeader(m.Header) != nil && m.Status < http.StatusBadRequest
 }
 
 // originRequest builds the HTTP request of the fill, including its validators and range.

@@ -181,6 +181,18 @@ func TestSegmentsOfALiveMPD(t *testing.T) {
 	})
 }
 
+func TestManifestThatChangesWithinASecond(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		o := &webRoot{}
+		r := startCache(t, o.ServeHTTP, noPrefetch)
+		o.put("/i.m3u8", numberedPlaylist(1, ""))
+		r.get("/i.m3u8")
+		o.put("/i.m3u8", numberedPlaylist(2, "")) // with the same validators
+		pass(5 * time.Second)
+		r.expect(r.get("/i.m3u8"), 200, numberedPlaylist(2, ""), "")
+	})
+}
+
 func TestSegmentThatIsBeingUploaded(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := &webRoot{}
