@@ -84,17 +84,6 @@ func ResponseContains(url, status, text string) (bool, string) {
 // Median returns the median of x, or the upper of the two middle values.
 func Median(x []float64) float64 { return slices.Sorted(slices.Values(x))[len(x)/2] }
 
-// EvenUDP binds an even UDP port on host, as RTP requires (RFC 3550 §11).
-func EvenUDP(host string) (net.PacketConn, error) {
-	for {
-		c, err := net.ListenPacket("udp", host+":0")
-		if err != nil || c.LocalAddr().(*net.UDPAddr).Port%2 == 0 {
-			return c, err
-		}
-		defer c.Close() // deferred, or the same port would come again
-	}
-}
-
 // InsecureTLS returns a client configuration that accepts any certificate.
 func InsecureTLS() *tls.Config { return &tls.Config{InsecureSkipVerify: true} }
 

@@ -224,11 +224,3 @@ func (l *BadLink) Relay(t testing.TB, to string) string {
 	})
 	return c.LocalAddr().String()
 }
-
-// FreeUDPAddr returns a loopback address that no other test uses.
-func FreeUDPAddr(t testing.TB) string {
-	c, err := net.ListenPacket("udp", proxytest.Host()+":0")
-	proxytest.Must(t, err)
-	defer c.Close()
-	return c.LocalAddr().String()
-}
