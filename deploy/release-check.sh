@@ -6,12 +6,22 @@
 # or with SINCE=COMMIT, at any commit from that one to HEAD. A run with uncommitted changes, or with RUN, SEEDS or SOAK,
 # counts for no commit.
 #
+# The longest parts have steps, such as soak-2. Each step has its own result, and can be named like a part.
+#
 # A package's part runs all of its tests with -strict and at full size, except those that have a part of their own. A
 # skipped test fails its part. Thus no test is left out.
 set -u
 cd "$(dirname "$0")/.."
 export CI=true GORACE=atexit_sleep_ms=0
 e2e=./cmd/weir/e2e logs=build/release-check
+
+# A part's function gets the step as its argument.
+declare -A steps=(
+	[abr]='camera encoder other'
+	[batched]='encoders failover media'
+	[race]='packages programs realtime'
+	[soak]="${SEEDS:-1 2 3} upgrade"
+)
 
 # These tests have parts of their own.
 abr='^TestLadder(OfFiles|Survives)?$'
@@ -47,8 +57,12 @@ part_multicast() { strict multicast; }
 part_node() { strict node -scrapes 1000; }
 
 part_abr() {
-	run -parallel 4 -run "$abr" $e2e/browser -args -abr 2m
-	run -run "$abr" $e2e/node -args -abr
+	if [ "$1" = other ]; then
+		run -parallel 4 -run "$abr" -skip '^TestLadder$' $e2e/browser -args -abr 2m
+		run -run "$abr" $e2e/node -args -abr
+	else
+		run -parallel 4 -run "^TestLadder\$/./$1" $e2e/browser -args -abr 2m
+	fi
 }
 
 # The demo's viewers must outlast a killed origin.
@@ -63,14 +77,10 @@ part_arm() {
 }
 
 # Reads are usually batched only from the sixteenth input on, which few tests reach.
-part_batched() {
-	export WEIR_SPLITTER_BATCH_FROM=1
-	part_encoders
-	part_failover
-	part_media
-}
+part_batched() { WEIR_SPLITTER_BATCH_FROM=1 "part_$1"; }
 
-part_dates() { run -run '^TestDates$' ./splitter -args -dates-length 24h; }
+# On a disk, the recordings of five simulated days take most of the time.
+part_dates() { run -exec 'env TMPDIR=/dev/shm' -run '^TestDates$' ./splitter -args -dates-length 24h; }
 
 part_differential() {
 	make build/shaka-packager
@@ -127,8 +137,11 @@ part_race() {
 	local realtime=$(deploy/tagged.sh tests realtime)
 	go list -race -tags e2e -export -test -deps ./... >/dev/null
 	run -v=false -race -run ProgramsBuild $e2e/node
-	run -v=false -race -p 2 -parallel 3 -skip "$realtime" ./...
-	run -v=false -race -parallel 1 -run "$realtime" $(deploy/tagged.sh packages realtime)
+	case $1 in
+	packages) run -v=false -race -p 2 -parallel 3 -skip "$realtime" $(go list -tags e2e ./... | grep -v ^weir/cmd/) ;;
+	programs) run -v=false -race -p 2 -parallel 3 -skip "$realtime" ./cmd/... ;;
+	realtime) run -v=false -race -parallel 1 -run "$realtime" $(deploy/tagged.sh packages realtime) ;;
+	esac
 }
 
 part_releases() {
@@ -136,17 +149,14 @@ part_releases() {
 	run -parallel 3 -run "$releases" $e2e/{cluster,cache,node} -args -releases
 }
 
-# soak NAME FLAG... keeps the journal and the edges' logs in soak-NAME.
-soak() {
+# The journal and the edges' logs stay in the folder soak-STEP.
+part_soak() {
+	local flags=(-seed "$1")
+	[ "$1" = upgrade ] && flags=(-old "$(awk 'END { print $2 }' deploy/releases.txt)")
+	go build -tags poison -o build/weir-poison ./cmd/weir
 	rm -rf "$logs/soak-$1"
 	run -timeout 0 -run '^TestSoak$' $e2e/soak -args -length "${SOAK:-10m}" -binary "$PWD/build/weir-poison" \
-		-dir "$PWD/$logs/soak-$1" "${@:2}"
-}
-
-part_soak() {
-	go build -tags poison -o build/weir-poison ./cmd/weir
-	for seed in ${SEEDS:-1 2 3}; do soak "$seed" -seed "$seed"; done
-	soak upgrade -old "$(awk 'END { print $2 }' deploy/releases.txt)"
+		-dir "$PWD/$logs/soak-$1" "${flags[@]}"
 }
 
 part_webrtc() {
@@ -155,9 +165,18 @@ part_webrtc() {
 	run -exec "$PWD/$e2e/browser/testdata/isolated.sh" -run "$webrtc" $e2e/browser -args -clients
 }
 
+# steps_of PART... prints the names for which results are recorded.
+steps_of() {
+	local part
+	for part; do
+		if [ -v "steps[$part]" ]; then printf -- "$part-%s\n" ${steps[$part]}; else echo "$part"; fi
+	done
+}
+
 parts=$(compgen -A function part_ | sed 's/^part_//')
-for part; do
-	grep -qxF -- "$part" <<<"$parts" || { echo "unknown part \"$part\"; the parts are:" $parts >&2; exit 2; }
+known=$(steps_of $parts)
+for part in $(steps_of "$@"); do
+	grep -qxF -- "$part" <<<"$known" || { echo "unknown part \"$part\"; the parts are:" $known >&2; exit 2; }
 done
 since=$(git rev-parse --verify "${SINCE:-HEAD}^{commit}") || exit 2
 mkdir -p $logs
@@ -178,10 +197,10 @@ has_passed() {
 }
 
 status=0
-for part in ${@:-$parts}; do
+for part in $(steps_of ${@:-$parts}); do
 	[ $# = 0 ] && has_passed "$part" && continue
 	log=$logs/$part.log commit=$(tested) result=ok detail= SECONDS=0
-	(set -e; "part_$part") >"$log" 2>&1 </dev/null
+	(set -e; "part_${part%-*}" "${part#*-}") >"$log" 2>&1 </dev/null
 	if [ $? != 0 ] || grep -q -- '--- SKIP' "$log"; then
 		result=FAIL status=1 detail="  $log $(grep -m 1 -Eo -- '(FAIL|SKIP): \S+' "$log")"
 	fi
