@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"slices"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -77,6 +78,33 @@ func TestViewersFollowAStreamBetweenRTMPOrigins(t *testing.T) {
 	encoder.Kill()
 	a.publish(t)
 	wantPullFrom(a)
+}
+
+// nginx-rtmp has no GOP cache, so a pull that starts just after a keyframe waits for the next one. So do other edges.
+func TestLongGOPAtAnRTMPOrigin(t *testing.T) {
+	if !*harness.Strict {
+		t.Skip("needs -strict: the keyframe comes a second before the timeout")
+	}
+	harness.NeedPlayer(t, "ffmpeg")
+	t.Parallel()
+	o := startNginxOrigin(t)
+	fleet := harness.StartFleet(t, 2, "-admission.shed-cpu=0", "-origin=rtmp://"+o.addr)
+	single := harness.StartFleet(t, 1, "-admission.shed-cpu=0", "-source=/live/a=rtmp://"+o.addr+"/live/a")
+	o.publish(t, strings.Fields("-c:v libx264 -preset ultrafast -tune zerolatency -s 64x64 -r 25 -g 250")...)
+	var viewers sync.WaitGroup
+	for _, e := range slices.Concat(fleet.Edges, single.Edges) {
+		viewers.Go(func() {
+			args := "-v error -show_entries stream=codec_name -of csv -analyzeduration 1M " + e.HTTP + "/live/a.flv"
+			out, err := exec.Command("ffprobe", strings.Fields(args)...).CombinedOutput()
+			if !strings.Contains(string(out), ",h264") || !strings.Contains(string(out), ",aac") {
+				t.Errorf("%s lacks video or audio: %v: %s", e.Host, err, out)
+			}
+		})
+	}
+	viewers.Wait()
+	if n := len(fleet.Pullers()); n != 1 {
+		t.Errorf("%d pulls, want 1", n)
+	}
 }
 
 // A pull keeps its session while the encoder stalls, until another origin has the stream.
