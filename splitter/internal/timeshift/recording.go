@@ -39,8 +39,8 @@ const (
 	minClockStep = time.Second
 	// slewRatio is how much media it takes to give up a unit of time, while a recording is ahead of the clock.
 	slewRatio = 500
-	// maxSlewStep is the largest step between segments that counts as following the clock, and not as missing video.
-	maxSlewStep = 15 * time.Millisecond
+	// MaxSlewStep is the largest step between segments that counts as following the clock, and not as missing video.
+	MaxSlewStep = 15 * time.Millisecond
 	// sameStart is how much the times may differ that two processes give to one segment.
 	sameStart = 10 * time.Millisecond
 )
@@ -200,7 +200,7 @@ func (r *Recording) place(t *recordedRendition, in *Input) (s *Segment, run int6
 		s.Number = t.last.Number + 1
 		step := s.Start.Sub(t.last.End())
 		s.Slew = t.last.Slew
-		if step.Abs() <= maxSlewStep {
+		if step.Abs() <= MaxSlewStep {
 			s.Slew += step.Round(time.Millisecond)
 		}
 		if t.isEndUnsure && t.sequence == 0 && step > maxHole {

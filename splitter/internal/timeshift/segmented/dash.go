@@ -32,6 +32,7 @@ func MPD(ctx context.Context, w *timeshift.Window, v View) (*hls.Response, error
 		makeStatic(mpd, v.Range, timeline(w.Ranges()))
 		return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{mpd.AppendMPD(nil)}}, nil
 	}
+	shortenNewest(mpd.Periods[len(mpd.Periods)-1])
 	mpd.Live = &manifest.Live{
 		PublishTime: now, UpdateInterval: target / 2, PresentationDelay: 3*target + time.Second,
 		TimeShiftDepth: max(now.Sub(leader[0].Start), 7*target),
@@ -92,6 +93,15 @@ func (s selector) template(segments []*timeshift.Segment) manifest.SegmentTempla
 		previous.Duration = max(min(previous.Duration, t.Timeline[i].Start-previous.Start), 1)
 	}
 	return t
+}
+
+// shortenNewest ends the last entry of each track where the next one may start at the earliest. VLC does not read an
+// entry again, and skips one that starts within its predecessor.
+func shortenNewest(p manifest.Period) {
+	for _, r := range p.Representations {
+		newest := &r.Template.Timeline[len(r.Template.Timeline)-1]
+		newest.Duration = max(newest.Duration-codec.Ticks(timeshift.MaxSlewStep, r.Template.Timescale), 1)
+	}
 }
 
 // makeStatic moves the Periods of an MPD to a timeline that covers r without its gaps.

@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/scte35"
 	"weir/splitter/internal/timeshift"
@@ -252,6 +253,27 @@ func TestRestartWithOtherParameters(t *testing.T) {
 		}
 		if got := find(t, e.mpd(View{}), `<Period.*?>`); got != period {
 			t.Errorf("%s has become %s", period, got)
+		}
+	})
+}
+
+// VLC keeps the entries that it has read, and skips a new one that starts within the last of them.
+func TestGrowingMPDOfAFastSourceHasNoOverlap(t *testing.T) {
+	simulate(t, time.Hour, func(t *testing.T, e *edge) {
+		s := e.connect(small)
+		defer s.disconnect()
+		s.drift = -frameInterval / 500
+		var last manifest.Span
+		for second := 9.0; second < 60; second++ {
+			s.play(second)
+			var newest manifest.Span
+			entry := find(t, e.mpd(View{}), `(<S [^>]*>)\s*</SegmentTimeline>`)
+			_, err := fmt.Sscanf(entry, `<S t="%d" d="%d"/>`, &newest.Start, &newest.Duration)
+			proxytest.Must(t, err)
+			if newest != last && newest.Start < last.Start+last.Duration {
+				t.Fatalf("%v starts within %v", newest, last)
+			}
+			last = newest
 		}
 	})
 }
