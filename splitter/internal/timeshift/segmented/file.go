@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -75,6 +76,9 @@ func ParseFile(name string) (*File, error) {
 	return f, nil
 }
 
+// earlyRequestDelay slows down ffmpeg, which requests the DASH segment after the newest in a tight loop.
+const earlyRequestDelay = 500 * time.Millisecond
+
 // Media returns a segment or an init segment of a stream. Its bytes never change.
 func Media(
 	ctx context.Context, a *timeshift.Archive, c *segmentaudio.Converter, stream, name string,
@@ -91,6 +95,9 @@ func Media(
 		return f.findInit(ctx, w)
 	}
 	near, isDiscontinuity, err := f.findSegment(ctx, w)
+	if errors.Is(err, errNoFile) && f.isDASHAtEndOf(w) {
+		proxy.Sleep(ctx, earlyRequestDelay)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -164,6 +171,10 @@ func (f *File) findSegment(ctx context.Context, w *timeshift.Window) ([]*timeshi
 	run := near[i].Format.Run
 	startsRun := i == 0 || near[i-1].Format.Run != run
 	return near[:i+1], startsRun && run > firstRun, nil
+}
+
+func (f *File) isDASHAtEndOf(w *timeshift.Window) bool {
+	return f.kind == dashSegment && f.start.Sub(w.EndOf(f.rendition)).Abs() < maxTrackOffset
 }
 
 func (f *File) isNameOf(s *timeshift.Segment) bool {

@@ -278,6 +278,22 @@ func TestGrowingMPDOfAFastSourceHasNoOverlap(t *testing.T) {
 	})
 }
 
+func TestEarlyDASHRequestIsDelayed(t *testing.T) {
+	simulate(t, time.Hour, func(t *testing.T, e *edge) {
+		s := e.connect(small)
+		defer s.disconnect()
+		s.play(21)
+		template := find(t, e.mpd(View{}), `media="([^"]*)"`)
+		for second, want := range map[float64]time.Duration{1: 0, 20: earlyRequestDelay, 60: 0} {
+			name, began := strings.Replace(template, "$Time$", fmt.Sprint(e.at(second).Unix()*90000), 1), time.Now()
+			_, err := Media(t.Context(), e.archive, nil, stream, name)
+			if got := time.Since(began); err != errNoFile || got != want {
+				t.Errorf("the segment at %v s: %v after %v, want a 404 after %v", second, err, got, want)
+			}
+		}
+	})
+}
+
 // The successor of a muxer has its segments too. They are recorded once.
 func TestHandover(t *testing.T) {
 	simulate(t, time.Hour, func(t *testing.T, e *edge) {
