@@ -19,6 +19,7 @@ e2e=./cmd/weir/e2e logs=build/release-check
 declare -A steps=(
 	[abr]='camera encoder other'
 	[batched]='encoders failover media'
+	[browser]='figures long other'
 	[race]='packages programs realtime'
 	[soak]="${SEEDS:-1 2 3} upgrade"
 )
@@ -27,6 +28,8 @@ declare -A steps=(
 abr='^TestLadder(OfFiles|Survives)?$'
 differential='^TestDifferential$'
 encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
+figures='^TestWebRTCFigures$'
+long='^TestLongPlayback'
 past='ThePast$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
 webrtc='^TestClients'
@@ -42,12 +45,11 @@ run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 
 # strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
 strict() {
-	local own="$abr|$differential|$encoders|$past|$releases|$webrtc"
+	local own="$abr|$differential|$encoders|$figures|$long|$past|$releases|$webrtc"
 	run -parallel 1 -skip "$own|^Test(Helper|BaselineServer)Process$" "$e2e/$1" -args -strict -releases "${@:2}"
 }
 
 part_bench() { strict bench -arrivals 10m -seeks 1m; }
-part_browser() { strict browser -allplayers -webrtc -play 1m; }
 part_cache() { strict cache -kills 20; }
 part_cluster() { strict cluster -partition 12s; }
 part_failover() { strict failover -originkills 20; }
@@ -78,6 +80,14 @@ part_arm() {
 
 # Reads are usually batched only from the sixteenth input on, which few tests reach.
 part_batched() { WEIR_SPLITTER_BATCH_FROM=1 "part_$1"; }
+
+part_browser() {
+	case $1 in
+	figures) run -run "$figures" $e2e/browser -args -strict -webrtc ;;
+	long) run -parallel 1 -run "$long" $e2e/browser -args -strict -allplayers -play 1m ;;
+	other) strict browser -allplayers ;;
+	esac
+}
 
 # On a disk, the recordings of five simulated days take most of the time.
 part_dates() { run -exec 'env TMPDIR=/dev/shm' -run '^TestDates$' ./splitter -args -dates-length 24h; }
