@@ -20,6 +20,7 @@ declare -A steps=(
 	[abr]='camera encoder other'
 	[batched]='encoders failover media'
 	[browser]='figures long other'
+	[fuzz]='formats splitter other'
 	[race]='packages programs realtime'
 	[soak]="${SEEDS:-1 2 3} upgrade"
 )
@@ -109,7 +110,12 @@ part_encoders() {
 # large input would take all of that time.
 part_fuzz() {
 	local limit='timeout --foreground --preserve-status --signal INT 10'
-	grep -rEo --include='*_test.go' '^func Fuzz\w+' -- */ | while IFS=': ' read -r file _ name; do
+	local -A folders=(
+		[formats]=splitter/internal/format
+		[splitter]='--exclude-dir=format splitter'
+		[other]=$(ls -d */ | grep -v splitter)
+	)
+	grep -rEo --include='*_test.go' '^func Fuzz\w+' ${folders[$1]} | while IFS=': ' read -r file _ name; do
 		run -run '^$' -fuzz "^$name\$" -fuzzminimizetime 0 -exec "$limit" "./${file%/*}"
 	done
 }
