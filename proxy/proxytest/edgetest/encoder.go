@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/wire"
 )
@@ -48,6 +47,7 @@ func Publish(t testing.TB, url string, mark byte) *Encoder {
 // SendMarked sends 25 frames per second with audio until ctx is done. Each 50th is a keyframe. The second byte of each
 // video payload is mark.
 func SendMarked(ctx context.Context, c *proxytest.Camera, mark byte) {
+	frames := time.Tick(40 * time.Millisecond)
 	for n := 0; ; n++ {
 		nal := byte(0x41)
 		if n%50 == 0 {
@@ -57,7 +57,9 @@ func SendMarked(ctx context.Context, c *proxytest.Camera, mark byte) {
 		c.Send(0, time.Now(), true, nal, mark, 0)
 		c.SendAudio(time.Now())
 		c.SendAudio(time.Now())
-		if !proxy.Sleep(ctx, 40*time.Millisecond) {
+		select {
+		case <-frames:
+		case <-ctx.Done():
 			return
 		}
 	}
