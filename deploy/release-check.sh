@@ -90,7 +90,7 @@ part_browser() {
 	esac
 }
 
-# On a disk, the recordings of five simulated days take most of the time.
+# The recordings of five simulated days stay in memory, so that the test does not wait for a disk.
 part_dates() { run -exec 'env TMPDIR=/dev/shm' -run '^TestDates$' ./splitter -args -dates-length 24h; }
 
 part_differential() {
