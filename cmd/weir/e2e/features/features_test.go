@@ -229,8 +229,9 @@ func checkListing(t *testing.T, s stream) {
 	}
 }
 
+// The event follows the first media by up to 200 ms, which is longer than a player needs for a burst.
 func checkEvents(t *testing.T, s stream) {
-	if types := s.admin(t).List("/events/recent?path="+s.path(), "type"); !slices.Contains(types, "stream.up") {
-		t.Errorf("the events are %v, want stream.up", types)
-	}
+	proxytest.WaitFor(t, "the event stream.up", func() bool {
+		return slices.Contains(s.admin(t).List("/events/recent?path="+s.path(), "type"), "stream.up")
+	})
 }
