@@ -64,6 +64,11 @@ type upstreamSession struct {
 // isPeer reports whether the source is a peer edge. conn may be nil.
 func (s *upstreamSession) isPeer() bool { return s != nil && s.link.Mark != "" }
 
+// isOldProcess reports whether the server is an older process of this node. s may be nil.
+func (s *upstreamSession) isOldProcess() bool {
+	return s != nil && s.link.Own && !s.isSuccessor
+}
+
 // isRTMPOrigin reports whether the server is an RTMP -origin.
 func (s *upstreamSession) isRTMPOrigin() bool { return s.onFound != nil }
 

@@ -109,7 +109,7 @@ func redirectTarget(err error) *url.URL {
 }
 
 // dialOnce connects to one server and reads its SDP, without following redirects. target is the Location of the
-// previous response if that was a redirect, or nil.
+// previous response if that was a redirect, or nil. An old process of this node that fails is skipped.
 func (p *reconnectSupervisor) dialOnce(
 	ctx context.Context, w proxy.DialRequest, target *url.URL,
 ) (*upstreamSession, error) {
@@ -135,6 +135,11 @@ func (p *reconnectSupervisor) dialOnce(
 		err = conn.open(ctx)
 	}
 	p.noteOpened(conn, err)
+	isOldProcessFailure := err != nil && ctx.Err() == nil && conn.isOldProcess()
+	if isOldProcessFailure && !slices.Contains(w.Avoid, link.Origin) { // it accepts connections while it exits
+		w.Avoid = append(slices.Clip(w.Avoid), link.Origin)
+		return p.dialOnce(ctx, w, target)
+	}
 	return conn, err
 }
 

@@ -244,7 +244,7 @@ type originPool struct {
 	proxy.Upstream
 	origins           []*fakeOrigin
 	avoided           [][]string // DialRequest.Avoid of each dial
-	firstIsOldProcess bool       // origin 0 is the old process of an upgrade, and exits after one dial
+	firstIsOldProcess bool       // origin 0 is the old process of an upgrade
 }
 
 func newOriginPool(n int) *originPool {
@@ -263,9 +263,6 @@ func (s *originPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.
 			link.Origin = name
 			if s.firstIsOldProcess && i == 0 {
 				link.Own, link.Mark = true, "borrowed"
-				o.mu.Lock()
-				o.down = true
-				o.mu.Unlock()
 			}
 			return link, err
 		}

@@ -107,7 +107,7 @@ type reconnectSupervisor struct {
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
-	exiting      string    // the origin name of this node's old process, once that waits for the feed to leave it
+	exiting      string    // the origin name of this node's old process, once the feed should leave it
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
 	mismatch     error     // describes the last of them
@@ -142,10 +142,14 @@ func (p *reconnectSupervisor) transportFor(l *proxy.Link) live.Transport {
 }
 
 // open makes the first connection, which determines the feed's tracks. If the origin fails between DESCRIBE and PLAY,
-// open tries another one, or all of a source's backups. It also tries again if it was pulling from this node's previous
-// process, and that has exited.
+// open tries another one, or all of a source's backups. It also tries again if it was pulling from another process of
+// this node, which may be exiting.
 func (p *reconnectSupervisor) open(ctx context.Context) (*upstreamSession, error) {
 	conn, err := p.openOnce(ctx)
+	if err != nil && ctx.Err() == nil && conn.isOldProcess() {
+		p.exiting = conn.link.Origin
+		conn, err = p.openOnce(ctx)
+	}
 	backups := len(p.sourceOrigins()) - 1
 	for range max(1, backups) {
 		if err == nil || conn == nil || isRemoteError(err) && backups < 1 || ctx.Err() != nil ||

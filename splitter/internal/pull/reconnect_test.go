@@ -9,24 +9,26 @@ import (
 	"weir/splitter/internal/live"
 )
 
-// If an origin, or the old process of an upgrade, hangs up while a feed is opening, the next origin is tried.
+// If an origin, or the old process of an upgrade, hangs up while a feed is opening, the next origin is tried. An old
+// process that is exiting still accepts connections, and may also refuse a request.
 func TestOpenFailsOver(t *testing.T) {
-	f := func(method string, isOldProcess bool) {
+	f := func(method string, code int, isOldProcess bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			up := newOriginPool(2)
 			up.firstIsOldProcess = isOldProcess
 			up.setStream(sdpHead+sdpH264, 40*time.Millisecond)
-			up.origins[0].codes[method] = hangUp
+			up.origins[0].codes[method] = code
 			f := up.openFeed(t, testOptions{})
 			if f.err != nil || f.State() != live.Up || up.origins[1].count("PLAY") != 1 {
-				t.Errorf("hang-up at %s: %v, the feed is %s", method, f.err, f.State())
+				t.Errorf("code %d at %s: %v, the feed is %s", code, method, f.err, f.State())
 			}
 		})
 	}
 	for _, method := range []string{"DESCRIBE", "SETUP", "PLAY"} {
-		f(method, false)
-		f(method, true)
+		f(method, hangUp, false)
+		f(method, hangUp, true)
+		f(method, 503, true)
 	}
 }
 
