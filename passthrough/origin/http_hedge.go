@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -13,7 +14,7 @@ import (
 	"weir/proxy"
 )
 
-// hedgePollInterval is how often a hedged request rechecks an exhausted retry budget, or an origin that lags.
+// hedgePollInterval is how often a hedged request rechecks the retry budget, or an origin that lags or is down.
 const hedgePollInterval = 250 * time.Millisecond
 
 // A hedgedRequest sends a slow request to other origins while the first attempt continues. The first good response
@@ -70,12 +71,12 @@ func (rr *retryableRequest) sendHedged(o *origin, others []*origin) (*origin, *h
 		res, err := rr.attempt(o, httpclient.HeaderTimeout{})
 		return o, res, err
 	}
-	return h.result(rr.attempt(o, httpclient.HeaderTimeout{Soft: h.delay, OnExpiry: h.run}))
+	return h.result(rr.attempt(o, httpclient.HeaderTimeout{Soft: h.delay, OnExpiry: h.run, IsLast: len(others) == 0}))
 }
 
 // newHedge prepares a hedgedRequest. It returns nil if the request must not be hedged.
 func (rr *retryableRequest) newHedge(o *origin, others []*origin) *hedgedRequest {
-	if rr.pool == nil || len(others) == 0 || !rr.body.IsEmpty() || rr.req.Header.Get("Upgrade") != "" {
+	if rr.pool == nil || !rr.body.IsEmpty() || rr.req.Header.Get("Upgrade") != "" {
 		return nil
 	}
 	s, limit := rr.stream, rr.router.opts.Timeout
@@ -119,16 +120,12 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 	}
 	defer close(h.done)
 	defer proxy.Recover(h.parent.router.log, proxy.ScopeHTTP, nil) // the request keeps waiting for the first origin
-	others := h.parent.router.table.filterUsable(h.others)
-	if len(others) == 0 { // none is healthy, so try the best of the rest
-		others = h.others[:1]
-	}
-	for i, o := range others {
+	for o, isLast := range h.targets {
 		w := httpclient.HeaderTimeout{Blameless: true}
-		if i < len(others)-1 { // the last origin gets no timeout
+		if !isLast {
 			w.Soft = max(h.attemptTimeout, o.headerLatency.Threshold(time.Hour))
 		}
-		if i > 0 && h.parent.isExpired() || !h.awaitBudget() {
+		if len(h.log.tried) > 0 && h.parent.isExpired() || !h.awaitBudget() {
 			break
 		}
 		began := time.Now()
@@ -141,6 +138,43 @@ func (h *hedgedRequest) run() (end, blamed bool) {
 		return false, false
 	}
 	return h.commit(h.awaitBetter()), false
+}
+
+// targets yields the origins to hedge at, and whether each is the last one at hand, which gets no timeout. If none of
+// them responds, it waits for an origin to recover, so that a second failure does not hold the request until it times
+// out.
+func (h *hedgedRequest) targets(yield func(o *origin, isLast bool) bool) {
+	others := h.parent.router.table.filterUsable(h.others)
+	if len(others) == 0 && len(h.others) > 0 { // none is healthy, so try the best of the rest
+		others = h.others[:1]
+	}
+	for i, o := range others {
+		if !yield(o, i == len(others)-1) {
+			return
+		}
+	}
+	if h.fallback.res != nil {
+		return
+	}
+	if o := h.awaitRecovery(); o != nil {
+		yield(o, true)
+	}
+}
+
+// awaitRecovery waits for a usable origin that has not been tried, or has been down since. It returns nil if the
+// primary attempt finishes first.
+func (h *hedgedRequest) awaitRecovery() *origin {
+	table := h.parent.router.table
+	q := selectionCriteria{protocol: httpProtocol, path: h.parent.req.URL.Path, avoid: []string{h.primary.name}}
+	for _, o := range table.filterUsable(slices.Concat(h.parent.log.tried, h.log.tried)) {
+		q.avoid = append(q.avoid, o.name)
+	}
+	for ok := h.primaryCtx.Err() == nil; ok; ok = proxy.Sleep(h.primaryCtx, hedgePollInterval) {
+		if o := table.anyUsable(h.parent.pool, q); o != nil {
+			return o
+		}
+	}
+	return nil
 }
 
 // awaitBetter gives the primary time to send a better response than the fallback. Meanwhile it polls the fallback's

@@ -82,6 +82,26 @@ func TestHedgeAfterSlowResponse(t *testing.T) {
 	})
 }
 
+// A request that hangs at the only healthy origin moves to one that recovers in the meantime.
+func TestHedgeAtRecoveredOrigin(t *testing.T) {
+	f := func(recovery, want time.Duration) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			b, dir := hedgingBalancer(t, func(string, *http.Request) (string, time.Duration) { return "x", time.Minute })
+			other := b.table.all()[1]
+			b.recorder.updateState(other, nil, func(now time.Time) { other.health.DialFailed(now, true) })
+			defer time.AfterFunc(recovery, func() { b.recorder.recordDial(other, nil, true) }).Stop()
+			if d := latency(t, b, "GET", dir+"/index.m3u8"); d != want {
+				t.Errorf("with a recovery after %v, the request took %v, want %v", recovery, d, want)
+			}
+			closeIdle(b)
+		})
+	}
+	f(500*time.Millisecond, httpclient.MinHedgeDelay)
+	f(4900*time.Millisecond, 5*time.Second)
+	f(time.Hour, time.Minute)
+}
+
 // Hedging also applies to plain files, which are balanced by load.
 func TestHungFileOriginIsHedged(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -104,7 +104,7 @@ func (rr *retryableRequest) send(o *origin, out *http.Request, w httpclient.Head
 	if !rr.stream.IsBlocking() {
 		o.headerLatency.Observe(time.Since(began))
 	}
-	if err := rr.scanResponse(&x, w.Soft > 0 && rr.stream != nil); err != nil {
+	if err := rr.scanResponse(&x, w.Soft > 0 && !w.IsLast && rr.stream != nil); err != nil {
 		return nil, err
 	}
 	return x.res, nil
@@ -260,6 +260,16 @@ func (t *originTable) filterUsable(origins []*origin) (usable []*origin) {
 		}
 	}
 	return usable
+}
+
+// anyUsable returns a healthy origin of p that has room for q, or nil.
+func (t *originTable) anyUsable(p *pool, q selectionCriteria) *origin {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if usable := t.collect(p, q, time.Now()).usable; len(usable) > 0 {
+		return usable[0].origin
+	}
+	return nil
 }
 
 // untried returns the origins that this request has not tried yet.

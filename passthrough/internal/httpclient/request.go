@@ -28,6 +28,8 @@ type HeaderTimeout struct {
 	Blameless bool                      // a timeout does not count against the origin
 
 	Hard time.Duration // time until the request is aborted regardless; 0 disables it
+	// IsLast means that no other origin is at hand, so a body that pauses is waited for despite Soft.
+	IsLast bool
 }
 
 // Send sends req through t. It calls release once: when it fails, or when the response body is fully read, fails
