@@ -48,6 +48,7 @@ type pullSource struct {
 	opt    live.OpenSourceOptions
 	tracks []int               // by the client's track: its index in the SDP, which may also list backchannels
 	order  []rtp.ReorderBuffer // by the client's track; nil over TCP
+	burst  *interleaver        // nil over TCP, and for a single track
 	sink   atomic.Pointer[live.Sink]
 
 	stopped  context.Context // done when Run must return; the cause is its error
@@ -156,6 +157,10 @@ func (s *pullSource) Setup(ctx context.Context, transport live.Transport) (_ liv
 
 // Play implements live.HandshakeSource.
 func (s *pullSource) Play(ctx context.Context, to live.Sink) error {
+	if len(s.order) > 1 {
+		s.burst = newInterleaver(to, s.Description().Media)
+		to = s.burst
+	}
 	s.sink.Store(&to)
 	return classify(s.client.Play(ctx, "npt=0.000-"))
 }
@@ -164,6 +169,16 @@ func (s *pullSource) Play(ctx context.Context, to live.Sink) error {
 func (s *pullSource) Run(ctx context.Context, _ live.Sink) error {
 	defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
 	defer context.AfterFunc(s.stopped, s.Close)()
+	if s.burst != nil {
+		var wg sync.WaitGroup
+		ended := make(chan struct{})
+		defer wg.Wait()
+		defer close(ended)
+		wg.Go(func() {
+			defer proxy.Recover(s.opt.Log, proxy.ScopeSource, s.stop)
+			s.burst.run(ended)
+		})
+	}
 	err := s.client.Run(context.WithoutCancel(ctx)) // Close ends it, after TEARDOWN
 	return cmp.Or(context.Cause(s.stopped), classify(err), io.EOF)
 }
