@@ -101,7 +101,7 @@ func TestOnlyTheManualExcuses(t *testing.T) {
 
 // No event excuses a finding of any size, whatever its stream and viewer.
 func TestEveryAllowanceHasALimit(t *testing.T) {
-	b, release := &testbed{t: t, edges: []*edge{{}, {}, {}}}, &process{isRelease: true}
+	b, p := &testbed{t: t, edges: []*edge{{}, {}, {}}}, &process{}
 	for spec := range strings.SplitSeq(usualStreams, ",") {
 		b.addStream(spec, 0)
 	}
@@ -113,10 +113,10 @@ func TestEveryAllowanceHasALimit(t *testing.T) {
 		var events []*event
 		for _, a := range deck {
 			events = append(events,
-				&event{step: step{action: a}, edge: b.edges[0], processes: []*process{release}, encoders: s.encoders})
+				&event{step: step{action: a}, edge: b.edges[0], processes: []*process{p}, encoders: s.encoders})
 		}
 		for _, kind := range slices.Concat(liveKinds, pastKinds, []viewerKind{clip, platform, publisher, server}) {
-			f := finding{viewer: viewer{s, kind, b.edges[0], slow}, process: release, isSwitch: true, isAtStart: true}
+			f := finding{viewer: viewer{s, kind, b.edges[0], slow}, process: p, isSwitch: true, isAtStart: true}
 			f.size, f.count = 61*time.Second, 5
 			for _, f.what = range sized {
 				if a := f.allowedBy(events); a != nil {

@@ -38,11 +38,10 @@ const (
 
 // A process belongs to an edge. After an upgrade, it is not a child of the test.
 type process struct {
-	pid       int
-	config    string      // tells it from a later process with the same ID
-	isRelease bool        // it runs the binary of -old
-	isOld     atomic.Bool // an upgrade has replaced it
-	seenAt    moment.Time // when it last ran, once it is old
+	pid    int
+	config string      // tells it from a later process with the same ID
+	isOld  atomic.Bool // an upgrade has replaced it
+	seenAt moment.Time // when it last ran, once it is old
 }
 
 func (p *process) String() string {
@@ -185,7 +184,7 @@ func (e *edge) start() {
 }
 
 func (e *edge) adopt(pid int) {
-	p := &process{pid: pid, config: e.file("yaml"), isRelease: e.binary != e.bed.binary}
+	p := &process{pid: pid, config: e.file("yaml")}
 	e.processes = append(e.alive(), p)
 	e.current.Store(p)
 	e.bed.log("process", e, e.host, p)

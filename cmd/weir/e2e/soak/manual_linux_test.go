@@ -23,8 +23,6 @@ const (
 	recovery = 10 * time.Second
 	// maxBacklog is how much a viewer that does not keep up may have in its sockets, and so miss or wait for at once.
 	maxBacklog = time.Minute
-	// maxReleaseError is how far the last release may be off: by one outage that a viewer has sat through.
-	maxReleaseError = patience + time.Second + slack
 )
 
 // An allowance is a rule, with the page that states it.
@@ -36,7 +34,6 @@ type allowance struct {
 const (
 	playbackPage = "concepts.md#playback-urls"
 	upgradePage  = "deployment.md#zero-downtime-upgrades"
-	releasePage  = "upgrades.md#from-release-4"
 )
 
 // allowances lists the rules. A finding counts for the first that allows it.
@@ -44,8 +41,6 @@ var allowances = []allowance{
 	{"slow viewer", playbackPage, always(finding.isFromBacklog)},
 	{"WebRTC start", playbackPage, always(finding.isFromWebRTCStart)},
 	{"early resync", "cameras.md#bad-timestamps", always(finding.isEarlyResync)},
-	{"duplicate push", releasePage, finding.isDuplicatePush},
-	{"last release", releasePage, since(finding.isFromRelease)},
 	{"old process exits", upgradePage, since(finding.isFromExit)},
 	{"failed edge", "deployment.md#shutdown", during(finding.isAtFailedEdge)},
 	{"upgrade", upgradePage, during(finding.isFromUpgrade)},
@@ -93,10 +88,6 @@ func (f finding) isFromWebRTCStart() bool {
 }
 
 func (f finding) isEarlyResync() bool { return f.isAtStart && f.isResync() }
-
-func (f finding) isDuplicatePush(events []*event) bool {
-	return *old != "" && len(events) == 0 && f.isPushReconnect()
-}
 
 func (f finding) isPushReconnect() bool {
 	return f.kind == platform && f.is(disconnect) && f.size <= recovery
@@ -202,53 +193,6 @@ func (f finding) isFromMove() bool {
 	}
 	isAudioGap := f.track == audio && f.is(gap)
 	return (isAudioGap || f.is(repeat, avOffset)) && f.size.Abs() <= period[video]+period[audio]
-}
-
-// isFromRelease allows what the old process of the last release cannot do, for as long as it runs. HLS players have
-// left it.
-func (f finding) isFromRelease(ev *event) bool {
-	if !ev.is(upgrade) || f.size.Abs() > maxReleaseError {
-		return false
-	}
-	isInherited := f.is(slip, avOffset, date) || f.is(repeat) && f.size <= period[video]
-	return slices.ContainsFunc(ev.processes, func(p *process) bool {
-		isReplaced := p == ev.processes[len(ev.processes)-1] && f.follows(ev)
-		switch {
-		case !p.isRelease:
-			return false
-		case f.is(pulls):
-			return !p.hasExited() && f.count <= 1+soakEdges // by the cluster, and by each old process
-		case isInherited && f.stream.encoders[0].isPulled():
-			return !p.hasExited()
-		case isReplaced && (f.isFromLostWindow() || f.isFromLostDatagrams()), f.isFromLostMember(p):
-			return true
-		}
-		isItsViewer := p == f.process && !f.isHLS() && f.kind != publisher
-		return isItsViewer && f.is(gap, repeat, pause, stuck, disconnect, slip, avOffset)
-	})
-}
-
-// isFromLostMember allows a ladder to fail over and back when a process that pulls its members exits.
-func (f finding) isFromLostMember(p *process) bool {
-	isStep := f.isLostGOP() || f.is(repeat) && f.size <= gop+slack
-	isRecent := p.hasExited() && time.Since(p.seenAt.Load()) <= recovery+f.buffer()
-	return isStep && isRecent && f.stream.isPulledLadder()
-}
-
-// isFromLostDatagrams allows an SRT publisher to lose packets, and so the rest of a GOP.
-func (f finding) isFromLostDatagrams() bool {
-	isLoss := f.is(torn, noKeyframe) || f.is(gap) && f.size <= gop+slack
-	return isLoss && f.stream.source() == srtEncoder
-}
-
-// isFromLostWindow allows a new playlist and a gap in the recording, for a stream that several edges may claim.
-func (f finding) isFromLostWindow() bool {
-	isSegmented := f.isHLS() || f.isPast()
-	isStep := f.is(gap, pause, repeat, ptsBack) && f.size <= failover+newPlaylist+f.buffer()
-	if !isSegmented || !isStep {
-		return false
-	}
-	return f.stream.members != nil || f.stream.encoders[0].isPublisher()
 }
 
 // isFromHandover allows a playlist that moves to repeat a GOP or skip its end, and that of a ladder to repeat or skip
