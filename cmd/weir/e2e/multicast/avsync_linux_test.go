@@ -64,7 +64,7 @@ var (
 
 // checkAVSync plays url on host h, and fails the test if a flash and its tone start more than 20 ms apart.
 func checkAVSync(h *harness.Host, url string) {
-	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "6",
+	out, err := exec.Command("ip", "netns", "exec", h.Namespace, "ffmpeg", "-nostdin", "-i", url, "-t", "7",
 		"-filter_complex",
 		"[0:v]signalstats,metadata=print:key=lavfi.signalstats.YAVG:file=-[v];[0:a]silencedetect=n=-30dB:d=0.2[a]",
 		"-map", "[v]", "-map", "[a]", "-f", "null", "-").CombinedOutput()
@@ -74,10 +74,12 @@ func checkAVSync(h *harness.Host, url string) {
 		tones = append(tones, at)
 	}
 	dark, flashes, worst := false, 0, 0.0
+	start := math.Inf(1) // a multicast receiver has no video until the next keyframe
 	for _, m := range lumaPattern.FindAllStringSubmatch(string(out), -1) {
 		at, _ := strconv.ParseFloat(m[1], 64)
+		start = min(start, at)
 		bright := len(m[2]) == 3
-		if bright && dark && at < 5 { // the last tone may be cut off
+		if bright && dark && at < start+5 { // the last tone may be cut off
 			flashes++
 			off := math.Inf(1)
 			for _, tone := range tones {
