@@ -10,15 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 )
 
 // A BodyHash is the SHA-256 of a response body.
 type BodyHash [sha256.Size]byte
-
-// recheckInterval is how often an edge revalidates the file of a VOD asset: each minute, less the resolution of the
-// Date header. Those requests are not counted, or the counts would depend on how long a test takes.
-const recheckInterval = time.Minute - time.Second
 
 // A CountingOrigin wraps an HTTP handler, counts its requests, and records a hash of each 200 response.
 type CountingOrigin struct {
@@ -27,16 +22,13 @@ type CountingOrigin struct {
 
 	mu     sync.Mutex
 	counts map[string]int        // by request URI, followed by a space and the Range header
-	lastAt map[string]time.Time  // by the same key
 	bodies map[string][]BodyHash // by path
 	leaked []string              // requests with viewer-specific data that the edge should have removed
 }
 
 // NewCountingOrigin returns a CountingOrigin without a listener.
 func NewCountingOrigin(h http.Handler) *CountingOrigin {
-	return &CountingOrigin{
-		handler: h, counts: map[string]int{}, lastAt: map[string]time.Time{}, bodies: map[string][]BodyHash{},
-	}
+	return &CountingOrigin{handler: h, counts: map[string]int{}, bodies: map[string][]BodyHash{}}
 }
 
 // StartCountingOrigin serves h through a CountingOrigin until the test ends.
@@ -52,12 +44,7 @@ func StartCountingOrigin(t testing.TB, h http.Handler) *CountingOrigin {
 // ServeHTTP implements [http.Handler].
 func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
-	key := strings.TrimSpace(r.URL.RequestURI() + " " + r.Header.Get("Range"))
-	isRecheck := o.counts[key] > 0 && r.Header.Get("If-None-Match") != "" && time.Since(o.lastAt[key]) > recheckInterval
-	if !isRecheck {
-		o.counts[key]++
-	}
-	o.lastAt[key] = time.Now()
+	o.counts[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
 	// A token or an Origin header belongs to one viewer, so the edge must not send it in a cache fill that viewers
 	// share.
 	if r.URL.Query().Has("token") || r.Header.Get("Origin") != "" {
