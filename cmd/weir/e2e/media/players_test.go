@@ -25,7 +25,7 @@ func TestPlayers(t *testing.T) {
 		})
 		t.Run("gstreamer/"+transport, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Must(t, harness.PlayGStreamer(t, url, transport, 75, 140, nil))
+			proxytest.Must(t, harness.PlayGStreamer(t, url, transport, 3, nil))
 		})
 	}
 }
@@ -35,9 +35,8 @@ func TestPlayerSurvivesOutage(t *testing.T) {
 	t.Parallel()
 	n, origin := harness.StartEdge(t)
 	url := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
-	// GStreamer buffers 2 s, so 50 of the frames predate the outage.
-	proxytest.Must(t, harness.PlayGStreamer(t, url, "udp", 125, 230, func(rendered func() int) {
-		proxytest.WaitFor(t, "one second of video", func() bool { return rendered() >= 25 })
+	// GStreamer buffers 2 s, so 2 s of the rest predate the outage.
+	proxytest.Must(t, harness.PlayGStreamer(t, url, "udp", 5, func() {
 		interruptOrigin(t, n, origin, 1500*time.Millisecond)
 	}))
 }

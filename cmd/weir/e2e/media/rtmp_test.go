@@ -80,7 +80,7 @@ func TestRTMPViewers(t *testing.T) {
 		}
 		t.Run("GStreamer", func(t *testing.T) {
 			t.Parallel()
-			proxytest.Must(t, harness.PlayGStreamer(t, rtmpURL(n, "rtmp", harness.LivePath+login), "tcp", 25, 45, nil))
+			proxytest.Must(t, harness.PlayGStreamer(t, rtmpURL(n, "rtmp", harness.LivePath+login), "tcp", 1, nil))
 		})
 	})
 	t.Run("an edge pulls over RTMPS", func(t *testing.T) {

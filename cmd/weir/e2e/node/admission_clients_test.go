@@ -49,7 +49,7 @@ func TestPlayersAuthenticate(t *testing.T) {
 		})
 		t.Run("gstreamer/"+how+"/"+gstreamerBy, func(t *testing.T) {
 			t.Parallel()
-			proxytest.Must(t, harness.PlayGStreamer(t, url, gstreamerBy, 50, 90, nil))
+			proxytest.Must(t, harness.PlayGStreamer(t, url, gstreamerBy, 2, nil))
 		})
 	}
 	f("digest", "rtsp://ann:annssecret@"+g.rtsp+harness.LivePath, "tcp", "udp")

@@ -5,9 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"os/exec"
-	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -76,92 +74,25 @@ func CountFrames(framecrc []byte) map[string]int {
 	return frames
 }
 
-// PlayGStreamer plays an RTSP stream in real time until it has rendered the given numbers of video and audio frames,
-// and returns the player's failure. If meanwhile is not nil, it runs during playback with a function that returns the
-// video frames so far.
-func PlayGStreamer(
-	t testing.TB, url, transport string, frames, audioFrames int, meanwhile func(rendered func() int),
-) error {
+// PlayGStreamer plays a stream in real time until it has rendered so many seconds of video and audio, and returns the
+// player's failure. If meanwhile is not nil, it runs after the first second.
+func PlayGStreamer(t testing.TB, url, transport string, seconds int, meanwhile func()) error {
 	t.Helper()
-	NeedPlayer(t, "gst-launch-1.0")
+	NeedGStreamer(t)
 	defer AcquirePlayerSlot()()
-	ctx, cancel := context.WithTimeout(context.Background(), PlayerTimeout)
-	defer cancel()
-	// playbin links rtspsrc's pads as they appear; gst-launch's own linking of two branches is racy. The schemes rtspt,
-	// rtspu and rtsph select the transport.
-	cmd := exec.CommandContext(ctx, "gst-launch-1.0", "-v", "playbin",
-		"uri="+strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1),
-		"video-sink=fakesink name=video sync=true silent=false",
-		"audio-sink=fakesink name=audio sync=true silent=false")
-	cmd.Cancel = func() error { return cmd.Process.Signal(os.Interrupt) }
-	cmd.WaitDelay = proxytest.Timeout
-	out := &renderedFrameCounter{wantVideo: frames, wantAudio: audioFrames, stop: cancel}
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
+	url = strings.Replace(url, "rtsp:", "rtsp"+transport[:1]+":", 1)
+	cmd := exec.Command(Python, Script("gstplayer.py"), url, "play=1", fmt.Sprint("play=", seconds-1))
+	player := proxytest.Start(t, cmd)
 	if meanwhile != nil {
-		meanwhile(out.count)
+		proxytest.WaitFor(t, "one second of playback", func() bool {
+			return strings.Contains(player.Output(), "finished play=1") || player.HasExited()
+		})
+		meanwhile()
 	}
-	if err := cmd.Wait(); err != nil && ctx.Err() == nil {
-		return fmt.Errorf("gst-launch-1.0: %v", err)
-	}
-	text := out.text.String()
-	if m := regexp.MustCompile(`(?m)^(ERROR|WARNING).*`).FindString(text); m != "" {
-		return fmt.Errorf("gst-launch-1.0: %s\n%s", m, Tail(text))
-	}
-	if out.video < frames || out.audio < audioFrames {
-		return fmt.Errorf("%d video and %d audio frames, want %d and %d:\n%s", out.video, out.audio, frames,
-			audioFrames, Tail(renderedLine.ReplaceAllString(text, "")))
+	if err := player.Wait(); err != nil {
+		return fmt.Errorf("gstplayer.py: %w\n%s", err, Tail(player.Output()))
 	}
 	return nil
-}
-
-// These strings appear in the output of gst-launch-1.0 -v for each rendered buffer.
-const (
-	renderedVideo = "GstFakeSink:video: last-message = chain"
-	renderedAudio = "GstFakeSink:audio: last-message = chain"
-)
-
-var renderedLine = regexp.MustCompile(`.*last-message = chain.*\n`)
-
-// A renderedFrameCounter collects gst-launch-1.0's output, and calls stop once enough frames have been rendered.
-type renderedFrameCounter struct {
-	wantVideo, wantAudio int
-	stop                 func()
-
-	mu           sync.Mutex
-	text         bytes.Buffer
-	counted      int // length of the prefix of text that has been counted
-	video, audio int
-}
-
-// count returns the number of video frames so far.
-func (c *renderedFrameCounter) count() int {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.video
-}
-
-func (c *renderedFrameCounter) Write(b []byte) (int, error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.text.Write(b)
-	lines := c.text.Bytes()[c.counted:]
-	lines = lines[:bytes.LastIndexByte(lines, '\n')+1]
-	c.counted += len(lines)
-	c.video += bytes.Count(lines, []byte(renderedVideo))
-	c.audio += bytes.Count(lines, []byte(renderedAudio))
-	if c.video >= c.wantVideo && c.audio >= c.wantAudio || c.lacksTrack() {
-		c.stop()
-	}
-	return len(b), nil
-}
-
-// lacksTrack reports whether one track has played for a long time without the other. On a busy machine, playbin may
-// link the second track seconds late or never.
-func (c *renderedFrameCounter) lacksTrack() bool {
-	return c.video == 0 && c.audio > 5*c.wantAudio || c.audio == 0 && c.video > 5*c.wantVideo
 }
 
 // Python is Debian's interpreter, because others lack the GStreamer bindings.

@@ -5,7 +5,7 @@ usage: gstplayer.py URL STEP...
 Steps run in order: play=S renders S seconds of video and audio, pause=S pauses for S seconds, and seek=S seeks to
 second S. The script then prints one line of JSON with, for each play step, the first and last video position, the
 longest gap between frames, the RTP packets lost so far, and the luma of the last frame's first pixels. The URL
-schemes rtspt: and rtspu: select the transport.
+schemes rtspt:, rtspu: and rtsph: select the transport. Each finished step is reported on standard error.
 """
 
 import json
@@ -79,6 +79,12 @@ class Player:
         name = element.get_factory() and element.get_factory().get_name()
         if name == "rtpjitterbuffer":
             self.buffers.append(element)
+        if name == "rtpbin":
+            # rtspsrc adds each track's pad on its own thread. If the last one overtakes the first, playbin leaves the
+            # first track out, so they take turns.
+            turn = threading.RLock()
+            element.connect("pad-added", lambda *_: turn.acquire())
+            element.connect_after("pad-added", lambda *_: turn.release())
 
     def arrived(self, _sink, buffer, pad, kind):
         play = self.current
@@ -150,6 +156,7 @@ def main():
         for step in sys.argv[2:]:
             verb, seconds = step.split("=")
             {"play": player.play, "pause": player.pause, "seek": player.seek}[verb](float(seconds))
+            print("finished", step, file=sys.stderr, flush=True)
     except RuntimeError as e:
         failure = "%s: %s" % (step, e)
     print(json.dumps([p.report() for p in player.plays]), flush=True)
