@@ -219,9 +219,10 @@ func (p *reconnectSupervisor) failBack(ctx context.Context, backup *upstreamSess
 	return next, nil
 }
 
-// follow prepares a connection to continue one to the given origin.
+// follow prepares a connection to continue one to the given origin. The old processes of a node share one pull, so a
+// move between them stays at the same URL.
 func (p *reconnectSupervisor) follow(origin string, next *upstreamSession) {
-	next.isOtherURL = next.link.Origin != origin && p.hasBackups()
+	next.isOtherURL = next.link.Origin != origin && p.hasBackups() && !next.isOldProcess()
 	if next.isOtherURL {
 		p.previous = nil // the segments of another URL have other numbers
 	}
