@@ -115,6 +115,23 @@ func (o *fakeOrigin) setCode(method string, code int) {
 	o.codes[method] = code
 }
 
+// Only a connection to another URL may repeat media. One to another old process continues the same pull.
+func TestOldProcessIsNoOtherURL(t *testing.T) {
+	pool := newOriginPool(2)
+	p := newTestSupervisor(backupUpstream{originPool: pool, s: &backupSource{}})
+	f := func(from string, to proxy.Link, want bool) {
+		t.Helper()
+		next := &upstreamSession{link: &to}
+		p.follow(from, next)
+		if next.isOtherURL != want {
+			t.Errorf("from %s to %s: isOtherURL = %v", from, to.Origin, next.isOtherURL)
+		}
+	}
+	f("0", proxy.Link{Origin: "0"}, false)
+	f("0", proxy.Link{Origin: "1"}, true)
+	f("the process before", proxy.Link{Origin: "older process 1", Own: true}, false)
+}
+
 // urlFaults are the ways in which a URL can fail. Each function begins or ends its fault.
 var urlFaults = map[string]func(o *fakeOrigin, on bool){
 	"unreachable":    (*fakeOrigin).kill,
