@@ -32,10 +32,12 @@ const englishTone, germanTone = 500, 2000
 // makeMovie writes movie.mp4 in English and German, with subtitles in both. See testdata/tracks.html.
 func makeMovie(t testing.TB, dir string) {
 	const seconds = 120
-	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", "color=s=64x36:r=15,geq=lum='16+27.5*mod(floor(T),8)':cb=128:cr=128",
+	const video = "color=s=64x36:r=15,geq=lum='16+27.5*mod(floor(T),8)':cb=128:cr=128:threads=1"
+	harness.RunFFmpeg(t, dir, "-f", "lavfi", "-i", video,
 		"-f", "lavfi", "-i", fmt.Sprint("sine=r=16000:f=", englishTone), "-f", "lavfi", "-i",
 		fmt.Sprint("sine=r=16000:f=", germanTone), "-t", fmt.Sprint(seconds), "-map", "0", "-map", "1", "-map", "2",
 		"-g", "15", "-sc_threshold", "0", "-preset", "veryfast", "-pix_fmt", "yuv420p", "-aac_coder", "fast",
+		"-q:a", "1", "-threads", "1", // it takes several times as long to meet a bit rate with a pure tone
 		"-metadata:s:a:0", "language=eng", "-metadata:s:a:1", "language=ger", "movie.mp4")
 	for _, language := range []string{"en", "de"} {
 		var srt []byte
