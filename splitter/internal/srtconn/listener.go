@@ -25,6 +25,8 @@ const (
 	// handshakeBacklog is how many handshakes may wait to be parsed. They have a goroutine of their own, so that in a
 	// flood they are dropped, and the packets of connections do not wait behind them.
 	handshakeBacklog = 512
+	// maxHandshakeAge is the longest that a caller is taken to have waited for its connection.
+	maxHandshakeAge = 10 * time.Second
 	// ignoredLogInterval is the shortest time between two log entries for one cause of ignoring a handshake.
 	ignoredLogInterval = 10 * time.Second
 )
@@ -57,10 +59,11 @@ type Listener struct {
 	pending  int
 }
 
-// A hello is the body of a handshake packet.
+// A hello is a handshake packet that has not been parsed.
 type hello struct {
 	body []byte
 	from Route
+	age  time.Duration // of the caller's socket, by the packet's timestamp
 }
 
 // A callerKey identifies the repetitions of a conclusion.
@@ -107,7 +110,7 @@ func (l *Listener) serveHandshakes(ctx context.Context, handedOver <-chan struct
 	for {
 		select {
 		case h := <-l.hellos:
-			l.handleHandshake(h.body, h.from)
+			l.handleHandshake(h)
 		case <-ctx.Done():
 			return
 		case <-handedOver:
@@ -140,7 +143,7 @@ func (l *Listener) requests() (all []*Request) {
 func (l *Listener) dispatch(p packet.Packet, from Route) {
 	if isHandshake(p) {
 		select {
-		case l.hellos <- hello{bytes.Clone(p.Data()), from}:
+		case l.hellos <- hello{bytes.Clone(p.Data()), from, time.Duration(p.Header().Timestamp) * time.Microsecond}:
 		default: // the caller repeats it
 			l.isFlooded.Store(true)
 		}
@@ -157,12 +160,13 @@ func (l *Listener) dispatch(p packet.Packet, from Route) {
 	}
 }
 
-func (l *Listener) handleHandshake(body []byte, from Route) {
+func (l *Listener) handleHandshake(in hello) {
 	defer proxy.Recover(l.log, proxy.ScopeConn, nil)
+	from := in.from
 	if l.isFlooded.Swap(false) {
 		l.logIgnored(errFlood, from)
 	}
-	switch h, err := parseHandshake(body); {
+	switch h, err := parseHandshake(in.body); {
 	case err != nil:
 		l.logIgnored(err, from)
 	case h.HandshakeType == packet.HSTYPE_WAVEHAND:
@@ -176,7 +180,9 @@ func (l *Listener) handleHandshake(body []byte, from Route) {
 	case !l.cookies.Verify(h.SynCookie, from.Remote.String()):
 		l.logIgnored(errCookie, from)
 	default:
-		r := &Request{listener: l, hello: h, route: from, start: time.Now()}
+		// gosrt's caller, as in MediaMTX, counts the listener's timestamps from its own start. If they began now, the
+		// duration of the handshake would be missing from its latency. libsrt takes their origin from the response.
+		r := &Request{listener: l, hello: h, route: from, start: time.Now().Add(-min(in.age, maxHandshakeAge))}
 		if known, why := l.register(r); known != nil {
 			known.repeatResponse()
 		} else if why != 0 {

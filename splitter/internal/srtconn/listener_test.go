@@ -5,15 +5,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net"
 	"net/netip"
 	"runtime"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	gosrt "github.com/datarhei/gosrt"
 	"github.com/datarhei/gosrt/packet"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -34,6 +37,45 @@ func TestLostHandshakes(t *testing.T) {
 			}
 			transfer(t, from, to, 5, frameInterval)
 		})
+	}
+}
+
+// A slowStartSocket delays the induction response, loses the first data packet, and delays its retransmission.
+type slowStartSocket struct {
+	Socket
+	delay         time.Duration
+	delayed, lost atomic.Bool
+}
+
+func (s *slowStartSocket) Write(to Route, datagrams ...[]byte) {
+	if !s.delayed.Swap(true) {
+		<-time.After(s.delay)
+	}
+	for _, b := range datagrams {
+		isFirst := isData(b) && word(b, 1)&(1<<26-1) == 1
+		if !isFirst {
+			s.Socket.Write(to, b)
+		} else if s.lost.Swap(true) {
+			b = bytes.Clone(b)
+			time.AfterFunc(testRTT, func() { s.Socket.Write(to, b) })
+		}
+	}
+}
+
+func TestGosrtRepairsALossAfterASlowHandshake(t *testing.T) {
+	const latency = 2 * time.Second
+	socket := listenUDP(t, net.IPv4(127, 0, 0, 1))
+	slow := &slowStartSocket{Socket: NewSocket(socket, nil), delay: latency + testRTT}
+	server := serve(t, slow, nil, Config{IsSender: true, Latency: latency})
+	cfg := gosrt.DefaultConfig()
+	cfg.ConnectionTimeout, cfg.PeerIdleTimeout = proxytest.Timeout, proxytest.Timeout
+	caller, err := gosrt.Dial("srt", socket.LocalAddr().String(), cfg)
+	proxytest.Must(t, err)
+	defer caller.Close()
+	proxytest.Must(t, (<-server.conns).Send(t.Context(), frame(0)))
+	got := make([]byte, maxPayload)
+	if _, err := io.ReadFull(caller, got); err != nil || !bytes.HasPrefix(frame(0), got) {
+		t.Errorf("the stream does not start with its first packet: %v", err)
 	}
 }
 

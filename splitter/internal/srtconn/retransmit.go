@@ -92,7 +92,7 @@ func (s *sender) requestOverdue(now time.Time) {
 		request(&s.sent[len(s.sent)-1], s.rto()+quietInterval)
 	}
 	// The first packet is missing for certain. The others may only be waiting for it, so they get time for its repair.
-	if !s.peer.repeatsNAKs || now.Sub(s.start) < slowNAKPeriod {
+	if !s.peer.repeatsNAKs || now.Sub(s.since) < slowNAKPeriod {
 		request(&s.sent[0], s.rto())
 	}
 	if s.peer.repeatsNAKs {

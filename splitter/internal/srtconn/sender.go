@@ -46,10 +46,11 @@ var datagramPool = sync.Pool{New: func() any { return new(datagramBuffer) }}
 // sending, so that time in the queue does not count against the latency.
 type sender struct {
 	*Conn
-	queue       [][]byte // not sent yet
-	queued      int      // bytes in queue
-	payloadSize int      // of a full packet
-	rate        float64  // of new packets per second, on average
+	since       time.Time // when it was connected
+	queue       [][]byte  // not sent yet
+	queued      int       // bytes in queue
+	payloadSize int       // of a full packet
+	rate        float64   // of new packets per second, on average
 
 	first        uint32       // the sequence number of sent[0]
 	sent         []sentPacket // not acknowledged yet
@@ -69,7 +70,9 @@ type sender struct {
 
 func newSender(c *Conn) *sender {
 	size := min(maxPayload, (c.peer.mtu-overhead)/tsPacketSize*tsPacketSize)
-	return &sender{Conn: c, payloadSize: size, first: c.peer.firstSeq, room: c.peer.window, credit: maxCredit}
+	return &sender{
+		Conn: c, since: time.Now(), payloadSize: size, first: c.peer.firstSeq, room: c.peer.window, credit: maxCredit,
+	}
 }
 
 // Send queues b, which may have any size and must never be modified. It blocks while the queue or the peer's buffer is
