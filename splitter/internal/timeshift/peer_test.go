@@ -34,6 +34,7 @@ type testEdge struct {
 	announced map[announcement]int // guarded by cluster.mu
 	hangs     atomic.Bool
 	requests  atomic.Int64
+	latency   time.Duration // of its own requests
 }
 
 type announcement struct {
@@ -80,6 +81,7 @@ func (e *testEdge) AskEdge(edge string, r *http.Request) (*http.Response, error)
 	to := e.cluster.edges[slices.IndexFunc(e.cluster.edges, func(o *testEdge) bool { return o.name == edge })]
 	e.cluster.mu.Unlock()
 	to.requests.Add(1)
+	time.Sleep(e.latency)
 	if to.hangs.Load() {
 		<-r.Context().Done()
 		return nil, r.Context().Err()
@@ -232,6 +234,16 @@ func TestFirstRequestDuringAStallIsToBeRepeated(t *testing.T) {
 		}
 		time.Sleep(minSilence)
 		c.wantPlay("/tv", 20*time.Second)
+	})
+}
+
+// The new process of an upgrade opens all its connections at once.
+func TestFirstRequestWaitsForASlowConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		began := time.Now()
+		_, _, c, _ := startHandover(t)
+		c.latency = 1500 * time.Millisecond
+		c.wantRanges("/tv", began, 0, 40)
 	})
 }
 

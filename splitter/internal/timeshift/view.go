@@ -121,7 +121,7 @@ func (a *Archive) mergeListings(ctx context.Context, path string, length time.Du
 	for _, l := range pending {
 		select {
 		case <-l.fetched:
-		case <-time.After(listingDelay - l.silence()):
+		case <-time.After(l.timeout() - l.silence()):
 		case <-ctx.Done():
 			return nil, proxy.Refused(ctx.Err())
 		}
@@ -198,7 +198,16 @@ func (l *listing) isDue() bool {
 	return l.fetched == nil && time.Since(l.askedAt) >= refreshInterval
 }
 
-func (l *listing) isLate() bool { return l.silence() >= listingDelay }
+func (l *listing) isLate() bool { return l.silence() >= l.timeout() }
+
+// timeout returns how long requests wait for the listing. The first fetch gets longer, since it may have to connect,
+// and requests fail without it.
+func (l *listing) timeout() time.Duration {
+	if l.validAt.IsZero() {
+		return peerTimeout
+	}
+	return listingDelay
+}
 
 // fetchListing updates the listing of the edge and the stream in at, if that no longer has the given version.
 func (a *Archive) fetchListing(v *view, l *listing, at *fileRef, version int64) {
