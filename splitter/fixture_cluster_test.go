@@ -29,10 +29,12 @@ type simCluster struct {
 	t         *testing.T
 	origin    scriptedOrigin
 	began     time.Time
-	members   []string // of the ladder /cam for new edges; nil if that is the camera's stream
-	timeshift string   // the value of -timeshift for new edges
-	hasSpeech bool     // each audio frame ends with its number
-	export    string   // that of -timeshift.export
+	members   []string      // of the ladder /cam for new edges; nil if that is the camera's stream
+	timeshift string        // the value of -timeshift for new edges
+	hasSpeech bool          // each audio frame ends with its number
+	export    string        // that of -timeshift.export
+	publish   string        // that of -publish
+	dialDelay time.Duration // of a pull from another edge
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
 	edges          []*simEdge
@@ -54,11 +56,12 @@ type simEdge struct {
 	proxy.Peers
 	proxy.NoOrigins
 	live.NoCatalog
-	c           *simCluster
-	name        string
-	peerHTTP    *http.Transport
-	previous    *simEdge    // the old process of an upgrade, or nil
-	losesWindow atomic.Bool // the next request for another edge's HLS segments gets no response
+	c            *simCluster
+	name         string
+	peerHTTP     *http.Transport
+	previous     *simEdge    // the old process of an upgrade, or nil
+	losesWindow  atomic.Bool // the next request for another edge's HLS segments gets no response
+	refusesPulls atomic.Bool // of other edges, as after an upgrade
 
 	claims             []*simClaim
 	isDraining, isGone bool
@@ -86,6 +89,11 @@ const frameInterval = 100 * time.Millisecond
 
 // play sends H.264 of one macroblock, and Opus. All sessions get the same frames, each of which ends with its number.
 func (c *simCluster) play(conn net.Conn) {
+	c.playFrom(conn, uint32(time.Since(c.began)/frameInterval)+1)
+}
+
+// playFrom is play from the frame with the given number. Frames that are overdue come in a burst.
+func (c *simCluster) playFrom(conn net.Conn, first uint32) {
 	var seq [2]uint16
 	packet := func(b []byte, track int, ts uint32, isLast bool, payload []byte) []byte {
 		seq[track]++
@@ -95,7 +103,7 @@ func (c *simCluster) play(conn net.Conn) {
 		}
 		return append(b, p...)
 	}
-	for n := uint32(time.Since(c.began)/frameInterval) + 1; ; n++ {
+	for n := first; ; n++ {
 		time.Sleep(time.Until(c.began.Add(time.Duration(n) * frameInterval)))
 		var b []byte
 		slice := binary.BigEndian.AppendUint32(nil, 0x419a002a|n%10<<9)
@@ -150,7 +158,7 @@ func (c *simCluster) add(name string) *simEdge { return c.start(&simEdge{name: n
 func (c *simCluster) start(e *simEdge) *simEdge {
 	e.c, e.Peers = c, proxy.Alone
 	o := splitter.Options{Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second}
-	o.Transport, o.Start = "tcp", "burst"
+	o.Transport, o.Start, o.Publish = "tcp", "burst", c.publish
 	if c.timeshift != "" {
 		o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = c.timeshift, c.t.TempDir(), 1<<30
 		o.TimeshiftExport = c.export
@@ -217,10 +225,14 @@ func (e *simEdge) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link,
 	if w.Edge == "" {
 		return e.dialCamera(w.Path)
 	}
+	time.Sleep(e.c.dialDelay)
 	client, server := net.Pipe()
 	to, err := e.peer(w.Edge, client)
 	if err != nil {
 		return nil, err
+	}
+	if to.refusesPulls.Load() {
+		return nil, net.ErrClosed
 	}
 	u := &url.URL{Scheme: "rtsp", Host: "edge", Path: w.Path}
 	first, v := &wire.Request{Method: "OPTIONS", URL: u.String()}, &proxy.Viewer{Path: w.Path, Peer: true}

@@ -55,8 +55,7 @@ var (
 // frameNumbers returns the numbers of the frames in a playlist's segments.
 func (e *simEdge) frameNumbers(playlist string) (all []int) {
 	for _, name := range pastFile.FindAllString(playlist, -1) {
-		_, body := e.fetch(name)
-		all = append(all, framesIn([]byte(body))...)
+		all = append(all, framesIn([]byte(e.file(name)))...)
 	}
 	return all
 }
@@ -86,20 +85,53 @@ func TestClusterExportsEachFrameOnce(t *testing.T) {
 		c.update(func() { a.isDraining = true })
 		a.Leave(t.Context())
 		time.Sleep(35 * time.Second)
-		names, _ := filepath.Glob(dir + "/cam-*Z*.mp4")
-		var frames []int
-		for _, name := range names {
-			file, err := os.ReadFile(name)
-			proxytest.Must(t, err)
-			frames = append(frames, framesIn(file)...)
-		}
+		frames := exportedFrames(t, dir)
 		for i := range frames {
 			if frames[i] != frames[0]+i {
-				t.Fatalf("frame %d follows %d in %v", frames[i], frames[i-1], names)
+				t.Fatalf("frame %d follows %d", frames[i], frames[i-1])
 			}
 		}
 		if len(frames) < 400 {
-			t.Errorf("%d frames in %v", len(frames), names)
+			t.Errorf("%d frames", len(frames))
+		}
+	})
+}
+
+func exportedFrames(t *testing.T, dir string) (all []int) {
+	names, _ := filepath.Glob(dir + "/cam-*Z*.mp4")
+	for _, name := range names {
+		file, err := os.ReadFile(name)
+		proxytest.Must(t, err)
+		all = append(all, framesIn(file)...)
+	}
+	return all
+}
+
+// After an upgrade, an edge accepts no pulls until its new process has joined the cluster. Edge b needs only one member
+// until it takes the ladder over.
+func TestLadderStaysWholeWhenItsEdgeIsUpgraded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newTimeshiftCluster(t)
+		c.members, c.maxSessions, c.dialDelay = []string{"/main", "/sub"}, 2, 100*time.Millisecond
+		a := c.add("a")
+		time.Sleep(10 * time.Second)
+		b := c.add("b")
+		b.watch(t, "/cam")
+		time.Sleep(time.Until(c.began.Add(20*time.Second + frameInterval*9/2)))
+		a.LeaveShared(t.Context())
+		a.refusesPulls.Store(true)
+		time.Sleep(2 * time.Second)
+		a.refusesPulls.Store(false)
+		time.Sleep(15 * time.Second)
+		variants := pastFile.FindAllString(b.file(fmt.Sprintf("index.m3u8?utc=%d&duration=20", c.began.Unix()+10)), -1)
+		if len(variants) != len(c.members) {
+			t.Fatalf("the variants are %v", variants)
+		}
+		for _, name := range variants {
+			frames := b.frameNumbers(b.file(name))
+			if len(frames) < 200 || frames[len(frames)-1]-frames[0] != len(frames)-1 {
+				t.Errorf("%s has the frames %v", name, frames)
+			}
 		}
 	})
 }

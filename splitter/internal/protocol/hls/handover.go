@@ -308,7 +308,11 @@ func (o *feedOutput) askAgain() {
 
 // requestWindow starts to fetch the windows of an edge. o.mu must be held.
 func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
+	needsRenditions := edge != oldProcess && o.feed.IsTimeshifted() && o.localLadder() == nil
 	return o.startTransfer(transfer{edge: edge}, func(ctx context.Context) {
+		if needsRenditions {
+			o.openRenditions(ctx)
+		}
 		windows, err := o.fetchWindows(ctx, edge, successorHeader)
 		for i := 0; i < maxRetries && err != nil && edge != oldProcess; i++ { // a busy edge may seem to hang
 			windows, err = o.fetchWindows(ctx, edge, retryHeader)

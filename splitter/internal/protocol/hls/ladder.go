@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/splitter/dash"
@@ -93,14 +94,39 @@ func (f ladderFiles) get(ctx context.Context, name string, query url.Values) (*h
 	return f.hls.Get(ctx, name[1:], query)
 }
 
+// localLadder returns the backend if it is a ladderProvider, or else nil.
+func (o *feedOutput) localLadder() (p *ladderProvider) {
+	if m := o.current.Load(); m != nil {
+		p, _ = (*m).(*ladderProvider)
+	}
+	return p
+}
+
+// renditionsTimeout is how long a rendition that is down may delay a handover.
+const renditionsTimeout = time.Second
+
+// openRenditions opens the feeds of a ladder before its window is fetched. Once an upgraded edge has handed that over,
+// it accepts no pulls until its new process has joined the cluster, and the recording would lack this time.
+func (o *feedOutput) openRenditions(ctx context.Context) {
+	l := o.feed.Ladder()
+	if l == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, renditionsTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	for _, r := range l.Renditions {
+		wg.Go(func() { o.feed.OpenRendition(ctx, r) }) //nolint:errcheck // the packager tries again
+	}
+	wg.Wait()
+}
+
 // Renditions implements live.LadderOutput.
 func (o *feedOutput) Renditions() []live.RenditionStatus {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if m := o.current.Load(); m != nil {
-		if p, ok := (*m).(*ladderProvider); ok {
-			return p.packager.Status()
-		}
+	if p := o.localLadder(); p != nil {
+		return p.packager.Status()
 	}
 	return nil
 }
