@@ -3,6 +3,7 @@ package splitter_test
 import (
 	"cmp"
 	"context"
+	"io"
 	"net"
 	"net/http"
 	"net/netip"
@@ -75,6 +76,20 @@ func (e pipeEdge) watch(t *testing.T, path string) *edgetest.Watcher {
 // dialRTSP returns an RTSP connection for a path.
 func (e pipeEdge) dialRTSP(t *testing.T, path string) net.Conn {
 	return e.startRTSP(t, path, &wire.Request{Method: "OPTIONS"})
+}
+
+// record returns the connection of an RTSP publisher. The caller sends the packets, and closes it.
+func (e pipeEdge) record(t *testing.T, path, description string) net.Conn {
+	c := e.startRTSP(t, path, &wire.Request{Method: "ANNOUNCE", Body: []byte(description)})
+	p := proxytest.NewPlayer(t, c, "rtsp://edge"+path)
+	edgetest.Announce(p, description)
+	for _, track := range proxytest.ParseSDP(t, description).Media {
+		p.SaveSession(p.Request(200, "SETUP", "/"+track.Control, "Transport", "RTP/AVP/TCP;mode=record"))
+	}
+	p.Request(200, "RECORD", "")
+	proxytest.Must(t, p.Conn.SetDeadline(time.Time{}))
+	go io.Copy(io.Discard, p.Conn) //nolint:errcheck // it ends with the connection
+	return p.Conn
 }
 
 // startRTSP returns a connection on which the caller sends the given request first.

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
@@ -17,9 +16,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
-	"weir/proxy/wire"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
@@ -169,16 +166,7 @@ func (s *unsteadySource) publish(to pipeEdge) {
 		if n > 0 && !proxy.Sleep(s.t.Context(), time.Until(s.arrival(n))) {
 			return
 		}
-		c := to.startRTSP(s.t, "/tv", &wire.Request{Method: "ANNOUNCE", Body: []byte(unsteadySDP)})
-		p := proxytest.NewPlayer(s.t, c, "rtsp://edge/tv")
-		edgetest.Announce(p, unsteadySDP)
-		for _, track := range []string{"/0", "/1"} {
-			p.SaveSession(p.Request(200, "SETUP", track, "Transport", "RTP/AVP/TCP;mode=record"))
-		}
-		p.Request(200, "RECORD", "")
-		proxytest.Must(s.t, p.Conn.SetDeadline(time.Time{}))
-		s.conns.Go(func() { io.Copy(io.Discard, p.Conn) })
-		s.play(p.Conn, n, 0, newRTPEncoder())
+		s.play(to.record(s.t, "/tv", unsteadySDP), n, 0, newRTPEncoder())
 	}
 }
 

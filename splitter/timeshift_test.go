@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -95,6 +96,45 @@ func TestClusterExportsEachFrameOnce(t *testing.T) {
 			t.Errorf("%d frames", len(frames))
 		}
 	})
+}
+
+// The encoder starts with a burst, which puts the dates ahead of the clock. Each switch, and the stop, fall on every
+// frame of a segment.
+func TestExportHasNoFrameOfTheFallback(t *testing.T) {
+	for path, members := range map[string][]string{"/cam": nil, "/main": {"/main", "/sub"}} {
+		for delay := frameInterval / 2; delay < 2*time.Second; delay += frameInterval {
+			t.Run(fmt.Sprint(path[1:], " ", delay), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c, dir := newTimeshiftCluster(t), t.TempDir()
+					c.publish, c.export, c.target = path+"#fallback=/slate", "/="+dir, ""
+					c.members, c.deadPath = members, "/sub"
+					e := c.add("a")
+					var want []int
+					for _, first := range []int{10000, 20000} {
+						time.Sleep(6*time.Second + delay)
+						want = append(want, e.broadcast(path, first, 4*time.Second+delay)...)
+					}
+					time.Sleep(6*time.Second + delay)
+					e.stopSplitter()
+					if got := exportedFrames(t, dir); !slices.Equal(got, want) {
+						t.Errorf("the export has the frames\n%v, want\n%v", got, want)
+					}
+				})
+			})
+		}
+	}
+}
+
+// broadcast publishes frames like the camera's for a duration, the first five in a burst, and returns their numbers.
+func (e *simEdge) broadcast(path string, first int, d time.Duration) (sent []int) {
+	encoder := simCluster{began: time.Now().Add(-time.Duration(first+5) * frameInterval)}
+	conn := e.record(e.c.t, path, proxytest.SDPVideoAudio)
+	time.AfterFunc(d, func() { conn.Close() })
+	encoder.playFrom(conn, uint32(first))
+	for n := first; n < int(time.Since(encoder.began)/frameInterval); n++ {
+		sent = append(sent, n)
+	}
+	return sent
 }
 
 func exportedFrames(t *testing.T, dir string) (all []int) {

@@ -142,8 +142,7 @@ func (p *Packager) pauseInOutage(now time.Time) {
 func (p *Packager) Pause() {
 	for _, r := range p.renditions {
 		if r.clock != nil {
-			r.member.Finish()
-			r.muxer.Add(r.chain.take()...)
+			r.finish()
 		}
 	}
 	if a := p.audio; a != nil {
@@ -152,6 +151,18 @@ func (p *Packager) Pause() {
 	for _, m := range p.Ladder.Members() {
 		m.Pause()
 	}
+}
+
+// PauseVideo is like Pause for only the video of one feed, and returns the muxers of that.
+func (p *Packager) PauseVideo(k live.StreamKey) (paused []*hls.Muxer) {
+	for _, r := range p.renditions {
+		if r.Key == k && r.clock != nil {
+			r.finish()
+			r.muxer.Pause()
+			paused = append(paused, r.muxer)
+		}
+	}
+	return paused
 }
 
 // updateList makes the renditions match the feed's ladder. One that is removed stays as one that has failed.

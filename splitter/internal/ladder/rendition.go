@@ -161,6 +161,12 @@ func (r *rendition) start(p *Packager) {
 	r.detach = r.member.Attach(sink, (*flow.Flow).NewHistoryReader)
 }
 
+// finish passes the last frames of a rendition that has stopped to its muxer.
+func (r *rendition) finish() {
+	r.member.Finish()
+	r.muxer.Add(r.chain.take()...)
+}
+
 // failureTimeout is how long the rendition may deliver nothing while others do.
 func (r *rendition) failureTimeout() time.Duration {
 	const whileStarting = 5 * time.Second

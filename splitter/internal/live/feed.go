@@ -197,13 +197,6 @@ func (f *Feed) MarkAway() {
 	}
 }
 
-// EndSegment completes the open HLS segment, so that later media starts a new one. No source may be writing.
-func (f *Feed) EndSegment() {
-	if out := findOutput[PausableOutput](f); out != nil {
-		out.EndSegment()
-	}
-}
-
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
 // provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because
 // it also drives the DiagnosticOutput.

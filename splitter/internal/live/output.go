@@ -31,8 +31,8 @@ type ResettableOutput interface {
 type PausableOutput interface {
 	// SourceLost is called when the feed has become Away. It must not block.
 	SourceLost()
-	// EndSegment implements Feed.EndSegment.
-	EndSegment()
+	// EndSegment implements Feed.EndSegment for the feed with the given key, which may be a rendition.
+	EndSegment(StreamKey) time.Time
 }
 
 // A DiagnosticOutput is an Output that explains why the feed's other outputs lack media.

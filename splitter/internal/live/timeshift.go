@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net/url"
@@ -146,6 +147,21 @@ func (f *Feed) IsTimeshifted() bool {
 
 // IsRecorded is like IsTimeshifted, but includes the members of a time-shifted ladder.
 func (f *Feed) IsRecorded() bool { return f.Query == "" && f.reg != nil && f.reg.isRecorded(f.Path) }
+
+// EndSegment completes the open segment of the feed's recording, or of its rendition in that of a ladder. It returns
+// the date of the cut, or the zero time if this edge has no such segments. No source may be writing.
+func (f *Feed) EndSegment() (cut time.Time) {
+	for _, path := range append(f.reg.LaddersOf(f.Path), f.Path) {
+		recorded := f.reg.Active(StreamKey{Path: path})
+		if recorded == nil || !recorded.IsTimeshifted() {
+			continue
+		}
+		if out := findOutput[PausableOutput](recorded); out != nil {
+			cut = cmp.Or(out.EndSegment(f.StreamKey), cut)
+		}
+	}
+	return cut
+}
 
 func (r *Registry) isRecorded(path string) bool {
 	hasWindow := func(path string) bool { return r.TimeshiftWindow(path) > 0 }

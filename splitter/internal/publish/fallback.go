@@ -1,6 +1,7 @@
 package publish
 
 import (
+	"cmp"
 	"sync"
 	"time"
 
@@ -85,21 +86,33 @@ func (h *Hub) IsFallbackOnly(path string) bool {
 	return isBelowFallback && !h.Feeds.IsSource(path) && !h.fallbacks.known.Contains(path)
 }
 
-// A fallbackPeriod is the latest time in which a path has shown its fallback.
+// A fallbackPeriod is the latest time in which a path has shown its fallback. An export omits it by whole segments, so
+// each switch ends one, and the period has the dates of these cuts. They may be a second from the time of the switch.
 type fallbackPeriod struct {
-	from  time.Time // the last media of a publisher; zero if there has been none
-	until time.Time // zero while it lasts
+	from       time.Time // the end of a publisher's media; zero if there has been none
+	until      time.Time // zero while it lasts
+	isFollowed bool      // by a publisher
 }
 
-// dateTolerance is how far the date of a segment may be from the time of a switch at its start or end.
-const dateTolerance = 400 * time.Millisecond
+const (
+	// cutTolerance is how far from a switch a segment may start or end that has been cut for another reason.
+	cutTolerance = 400 * time.Millisecond
+	// maxDateLead is how far the date of media may be after its arrival; see package wallclock.
+	maxDateLead = time.Second
+)
 
-// noteShown records that viewers see the current input from now on.
+// noteShown records that viewers see the current input from now on. The relay must not have started yet.
 func (s *selector) noteShown() {
-	if s.hasFallback && s.current.isFallback {
-		last, _ := s.hub.fallbackPeriods.Peek(s.feed.Path)
-		s.hub.fallbackPeriods.Add(s.feed.Path, fallbackPeriod{from: last.from})
+	p, ok := s.hub.fallbackPeriods.Peek(s.feed.Path)
+	switch {
+	case s.hasFallback && s.current.isFallback:
+		p = fallbackPeriod{from: cmp.Or(s.feed.EndSegment(), p.from)}
+	case ok && !p.isFollowed:
+		p.until, p.isFollowed = cmp.Or(s.feed.EndSegment(), p.until), true
+	default:
+		return
 	}
+	s.hub.fallbackPeriods.Add(s.feed.Path, p)
 }
 
 // noteLeft records that viewers no longer see the current input.
@@ -110,17 +123,20 @@ func (s *selector) noteLeft() {
 	p, _ := s.hub.fallbackPeriods.Peek(s.feed.Path)
 	p.until = time.Now()
 	if !s.current.isFallback {
-		p.from = s.current.last
-		p.until = p.from
+		p = fallbackPeriod{from: s.current.last, until: s.current.last, isFollowed: true}
 	}
 	s.hub.fallbackPeriods.Add(s.feed.Path, p)
 }
 
-// IsFallbackBetween reports whether the media that path has had at this edge between two recent times is only that of
+// IsFallbackBetween reports whether the media that path has had at this edge between two recent dates is only that of
 // its fallback. The stream of an origin does not count as one.
 func (h *Hub) IsFallbackBetween(path string, start, end time.Time) bool {
 	p, ok := h.fallbackPeriods.Peek(path)
-	isAfterPublisher := start.Sub(p.from) > -dateTolerance && end.Sub(p.from) > dateTolerance
-	isBeforePublisher := p.until.IsZero() || start.Before(p.until) && end.Sub(p.until) < dateTolerance
+	tolerance, until := min(end.Sub(start)/2, cutTolerance), p.until
+	if !p.isFollowed {
+		until = until.Add(maxDateLead)
+	}
+	isAfterPublisher := start.Add(tolerance).After(p.from)
+	isBeforePublisher := p.until.IsZero() || end.Add(-tolerance).Before(until)
 	return ok && isAfterPublisher && isBeforePublisher
 }

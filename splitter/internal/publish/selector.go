@@ -257,11 +257,7 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	} else if s.current != nil {
 		s.reportLoss(errStalled)
 	}
-	involvesFallback := next.isFallback || s.current != nil && s.current.isFallback
 	s.leave()
-	if involvesFallback && s.hasFallback && s.feed.IsTimeshifted() {
-		s.feed.EndSegment() // an export omits the fallback by whole segments
-	}
 	s.current, s.next, s.awaySince = next, nil, time.Time{}
 	s.hasEnded = false
 	s.countShown(1)

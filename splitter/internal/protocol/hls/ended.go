@@ -33,11 +33,34 @@ func (o *feedOutput) SourceLost() {
 }
 
 // EndSegment implements live.PausableOutput.
-func (o *feedOutput) EndSegment() {
+func (o *feedOutput) EndSegment(k live.StreamKey) (end time.Time) {
 	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, o.Abort)
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.pause()
+	var paused []*hls.Muxer
+	if p := o.localLadder(); p != nil && !p.sealed {
+		paused = p.packager.PauseVideo(k)
+	} else if local := o.pause(); local != nil {
+		paused = local.muxers()
+	}
+	for _, m := range paused {
+		if at := endOfSegments(m); at.After(end) {
+			end = at
+		}
+	}
+	return end
+}
+
+// endOfSegments returns the date at which the complete segments of a muxer end, or the zero time.
+func endOfSegments(m *hls.Muxer) time.Time {
+	expired, cancel := context.WithCancel(context.Background())
+	cancel()
+	all, _, _ := m.Segments(expired) // fails if there are none yet
+	if len(all) == 0 {
+		return time.Time{}
+	}
+	last := all[len(all)-1]
+	return last.Zero.Add(last.Start + last.Lasts)
 }
 
 // pause completes the open segments of a local backend, and returns that, or else nil. o.mu must be held.
