@@ -114,7 +114,7 @@ func (k *standbySink) Packet(track int, pkt []byte, now time.Time) {
 		k.joinedAt.Store(now)
 	}
 	if !k.isActive.Load() && k.canSwitchAt(track, pkt, now) {
-		k.decide.Do(func() { k.activate(k.isExact && (k.video < 0 || k.awaitOld(now))) })
+		k.decide.Do(func() { k.activate(k.isExact && (k.video < 0 || k.awaitOld(track, pkt, now))) })
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -173,10 +173,11 @@ func (k *standbySink) isKeyframe(m *sdp.Media, pkt []byte, now time.Time) bool {
 	return codec.IsKey(payload) || codec.HasParameterSets(payload) || codec.IsRecoveryPoint(payload)
 }
 
-// awaitOld reports whether the new connection continues the old one exactly, once it returns.
-func (k *standbySink) awaitOld(now time.Time) bool {
-	if k.old.tsTrack < 0 && k.isOldSilent(now) && !k.hasSettled(now) {
-		return false // it would not stop at a keyframe, so whatever it delivered during the wait would be repeated
+// awaitOld reports whether the new connection continues the old one exactly with a packet, once it returns.
+func (k *standbySink) awaitOld(track int, pkt []byte, now time.Time) bool {
+	isAtKeyframe := track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, now)
+	if k.old.tsTrack < 0 && !isAtKeyframe {
+		return false // the old one would not stop here, so whatever it delivered during the wait would be repeated
 	}
 	select {
 	case <-k.meeting:

@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"bytes"
 	"encoding/binary"
 	"sync"
 	"testing"
@@ -104,6 +105,52 @@ func TestSwitchBeforeFirstFrameRepeatsNothing(t *testing.T) {
 		wg.Wait()
 		if last, _ := old.lastDelivery(); !last.IsZero() || !k.isActive.Load() {
 			t.Errorf("the old connection has passed the frame on at %v; switched: %v", last, k.isActive.Load())
+		}
+	})
+}
+
+// The old connection stalls, so the new one may take over anywhere. The old one then catches up to its next keyframe.
+func TestSwitchInMidGOPWaitsForAKeyframe(t *testing.T) {
+	const gop = 5
+	synctest.Test(t, func(t *testing.T) {
+		f := newUpFeed(t, testOptions{}, newFakeOrigin().upstream())
+		connect := func() *upstreamSession {
+			return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
+		}
+		old := connect()
+		old.flow, old.isSuccessor = f.Attach(f.SDP), true
+		k := connect().newStandby(old)
+		send := func(to live.Sink, first, last int) {
+			for n := first; n <= last; n++ {
+				slice := []byte{0x41, 0x9a, byte(n)}
+				if n%gop == 0 {
+					slice = []byte{0x65, 0x88, byte(n)}
+				}
+				pkt := livetest.RTPPacket(byte(f.SDP.Media[k.video].PayloadType)|0x80, n, slice)
+				binary.BigEndian.PutUint32(pkt[4:], uint32(n*18000))
+				to.Packet(k.video, pkt, time.Now())
+			}
+		}
+		send(old, 0, 0)
+		reader := f.Flow.NewReader()
+		reader.Start(f.Flow.FindStart(flow.StartBurst, time.Now()))
+		old.successor.Store(k)
+		send(k, 0, 0)
+		proxy.Sleep(t.Context(), 2*maxOldSilence)
+		var wg sync.WaitGroup
+		wg.Go(func() { send(k, 1, gop+1) })
+		synctest.Wait()
+		send(old, 1, gop)
+		wg.Wait()
+		f.Flow.End(time.Now())
+		var got []byte
+		for pkt, _ := reader.Packet(); pkt != nil; pkt, _ = reader.Packet() {
+			if p := rtp.Payload(pkt); len(p) == 3 {
+				got = append(got, p[2])
+			}
+		}
+		if want := []byte{0, gop, gop + 1}; !bytes.Equal(got, want) {
+			t.Errorf("viewers get the frames %d, want %d", got, want)
 		}
 	})
 }
