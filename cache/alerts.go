@@ -65,7 +65,7 @@ func (c *Cache) Alerts() (all []alert.Alert) {
 		if isSolved || options.isBypassed || time.Since(u.last) >= unsharedTTL {
 			continue
 		}
-		all = append(all, alert.Alert{Since: u.since, Message: fmt.Sprintf(
+		all = append(all, alert.Alert{Kind: alert.NotShared, Subject: u.sample, Since: u.since, Message: fmt.Sprintf(
 			"viewers do not share the files %q, because the origin checks each viewer's parameters %q; to share "+
 				"them, let the edge check viewers in its place, with signed URLs, JWT or an auth hook",
 			dirOf(u.sample)+"*"+path.Ext(u.sample), strings.Join(u.parameters, ", "))})

@@ -86,12 +86,16 @@ func (a *Admin) Ready() error {
 // Alerts returns an alert for a drain, and then one for each part that is degraded or not ready.
 func (a *Admin) Alerts() (all []alert.Alert) {
 	if a.draining.Load() || a.isDrainRequested() {
-		all = append(all, alert.Alert{Message: "draining, so load balancers send no new viewers", Cause: alert.Drain})
+		all = append(all, alert.Alert{
+			Kind: alert.Draining, Message: "draining, so load balancers send no new viewers", Cause: alert.Drain,
+		})
 	}
 	checks, _ := a.checks()
 	for _, c := range checks {
 		if c.State != stateOK {
-			all = append(all, alert.Alert{Message: c.Name + ": " + c.Reason, Cause: alert.CauseOf(c.err)})
+			all = append(all, alert.Alert{
+				Kind: alert.Degraded, Subject: c.Name, Message: c.Name + ": " + c.Reason, Cause: alert.CauseOf(c.err),
+			})
 		}
 	}
 	return all

@@ -11,21 +11,23 @@ import (
 	"maps"
 	"net/netip"
 	"path"
-	"regexp"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"weir/proxy/event"
 )
 
 // An Alert is something that is wrong now. It concerns a stream, an origin, or else the edge.
 type Alert struct {
+	Kind    Kind      `json:"kind"`
 	Path    string    `json:"path,omitempty"`
 	Query   string    `json:"query,omitempty"`
 	Origin  string    `json:"origin,omitempty"`
-	Push    string    `json:"push,omitempty"` // the ID of a push of the stream
+	Push    string    `json:"push,omitempty"`   // the ID of a push of the stream
+	Reason  string    `json:"reason,omitempty"` // the main one for which viewers fail or are refused
 	Message string    `json:"message"`
 	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
 	Since   time.Time `json:"since,omitzero"`
@@ -37,22 +39,29 @@ type Alert struct {
 
 	Ladder string `json:"ladder,omitempty"` // of which Path is a member
 
-	HasOwnEvent bool  `json:"-"` // such as stream.down, so the Registry publishes none
-	Cause       Cause `json:"-"` // of a component that is not ready
+	Subject     string `json:"-"` // distinguishes alerts of one kind, where the stream and the origin do not
+	NeedsLog    bool   `json:"-"` // no component logs it, so the Registry does
+	HasOwnEvent bool   `json:"-"` // such as stream.down, so the Registry publishes none
+	Cause       Cause  `json:"-"` // of a component that is not ready
 }
 
-// A key identifies an alert while its error and its figures change.
-type key struct{ path, query, origin, push, message string }
-
-var figures = regexp.MustCompile(` \d+ `)
+// A key identifies an alert while its text changes.
+type key struct {
+	kind                               Kind
+	path, query, origin, push, subject string
+}
 
 func (a Alert) key() key {
-	return key{a.Path, a.Query, a.Origin, a.Push, figures.ReplaceAllLiteralString(a.Message, " ")}
+	if a.Streams > 0 { // the first of them may recover
+		return key{kind: a.Kind, origin: a.Server, subject: a.Reason}
+	}
+	return key{a.Kind, a.Path, a.Query, a.Origin, a.Push, a.Subject}
 }
 
 func (a Alert) event(t event.Type) event.Event {
 	return event.Event{
-		Type: t, Path: a.Path, Query: a.Query, Origin: a.Origin, Push: a.Push, Message: a.Message, Error: a.Error,
+		Type: t, Kind: string(a.Kind), Path: a.Path, Query: a.Query, Origin: a.Origin, Push: a.Push,
+		Message: a.Message, Error: a.Error,
 	}
 }
 
@@ -71,6 +80,8 @@ type incident struct {
 
 // A Registry has the alerts of all components. Its zero value is ready for use, and Add and NoteRefusal accept nil.
 type Registry struct {
+	Log *zap.Logger // may be nil
+
 	announced map[key]Alert // used only by Announce
 
 	mu        sync.Mutex
@@ -103,6 +114,7 @@ func (r *Registry) NoteRefusal(log *zap.Logger, p Refusal) {
 		zap.Stringer("address", p.Addr), zap.Error(p.Err))
 	if r != nil {
 		r.addIncident(Alert{
+			Kind: PublisherRefused, Subject: p.Addr.Addr().String(),
 			Message: fmt.Sprintf("the encoder at %s was refused", p.Addr.Addr()),
 			Error:   fmt.Sprintf("%s below %.100s: %.300v", p.Protocol, folder, p.Err),
 		})
@@ -144,9 +156,9 @@ func (r *Registry) List() (all []Alert) {
 	return all
 }
 
-// Announce publishes an event for each alert that has come or gone since the last call, and returns the number of
+// Announce publishes an event for each alert that has come or gone since the last call, and returns the current
 // alerts. Only one goroutine may call it.
-func (r *Registry) Announce(events *event.Log) int {
+func (r *Registry) Announce(events *event.Log) []Alert {
 	all, current := r.List(), map[key]Alert{}
 	for _, a := range all {
 		if !a.HasOwnEvent {
@@ -156,13 +168,22 @@ func (r *Registry) Announce(events *event.Log) int {
 	for k, a := range r.announced {
 		if _, ok := current[k]; !ok {
 			events.Publish(a.event(event.AlertCleared))
+			r.log(zap.InfoLevel, "alert cleared", a)
 		}
 	}
 	for k, a := range current {
 		if _, ok := r.announced[k]; !ok {
 			events.Publish(a.event(event.AlertRaised))
+			r.log(zap.WarnLevel, "alert raised", a)
 		}
 	}
 	r.announced = current
-	return len(all)
+	return all
+}
+
+func (r *Registry) log(level zapcore.Level, message string, a Alert) {
+	if a.NeedsLog && r.Log != nil {
+		r.Log.Log(level, message, zap.String("kind", string(a.Kind)), zap.String("problem", a.Message),
+			zap.String("subject", cmp.Or(a.Path, a.Origin, a.Subject)))
+	}
 }

@@ -20,7 +20,7 @@ func TestEventsFollowTheAlerts(t *testing.T) {
 		t.Helper()
 		current = alerts
 		events := event.NewLog()
-		n := r.Announce(events)
+		n := len(r.Announce(events))
 		var got event.Type
 		for _, e := range events.Recent() {
 			got += e.Type
@@ -29,8 +29,8 @@ func TestEventsFollowTheAlerts(t *testing.T) {
 			t.Errorf("%d alerts and the events %q, want %d and %q", n, got, len(alerts), want)
 		}
 	}
-	f(event.AlertRaised, Alert{Message: "cpu at 96 %"})
-	f("", Alert{Message: "cpu at 99 %", Error: "other"})
+	f(event.AlertRaised, Alert{Kind: Degraded, Message: "cpu at 96 %"})
+	f("", Alert{Kind: Degraded, Message: "memory at 99 %", Error: "other"})
 	f(event.AlertCleared, Alert{Message: "failed", HasOwnEvent: true})
 	f("")
 }

@@ -25,7 +25,10 @@ func crashAlerts(nodes []Node, now time.Time) (all []alert.Alert) {
 		}
 		isReplaced := slices.ContainsFunc(nodes, func(o Node) bool { return o.Name == n.Name && o.State != Left })
 		if !isReplaced {
-			all = append(all, alert.Alert{Message: "edge " + n.Name + " has crashed or is unreachable", Since: n.Since})
+			all = append(all, alert.Alert{
+				Kind: alert.EdgeLost, Subject: n.Name,
+				Message: "edge " + n.Name + " has crashed or is unreachable", Since: n.Since,
+			})
 		}
 	}
 	return all

@@ -55,6 +55,7 @@ type Event struct {
 	File           string    `json:"file,omitempty"`    // of an export
 	Ladder         string    `json:"ladder,omitempty"`  // of which Path is a member
 	Message        string    `json:"message,omitempty"` // of an alert
+	Kind           string    `json:"kind,omitempty"`    // an alert.Kind
 }
 
 // Capacity is the number of events that a Log keeps.

@@ -127,7 +127,9 @@ func Alerts(feeds *live.Registry) alert.Source {
 			o := outputs.Of(f)
 			o.mu.Lock()
 			if o.problem != nil && time.Since(o.problemAt) < ffmpeg.FailureTTL {
-				a := alert.Alert{Path: f.Path, Query: f.RedactedQuery(), Message: o.problem.Error()}
+				a := alert.Alert{
+					Kind: alert.ConversionFailed, Path: f.Path, Query: f.RedactedQuery(), Message: o.problem.Error(),
+				}
 				if o.cause != nil && errors.Is(o.problem, ffmpeg.ErrFailed) {
 					a.Error = o.cause.Error()
 				}

@@ -87,7 +87,8 @@ func (r *Registry) BackupAlerts() (all []alert.Alert) {
 		f.mu.Unlock()
 		if isOnBackup {
 			all = append(all, alert.Alert{
-				Path: f.Path, Query: f.RedactedQuery(), Message: "the backup is on air", Since: since,
+				Kind: alert.BackupOnAir, Path: f.Path, Query: f.RedactedQuery(),
+				Message: "the backup is on air", Since: since,
 			})
 		}
 	}

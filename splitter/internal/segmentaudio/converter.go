@@ -97,7 +97,10 @@ func (c *Converter) recentFailure(path string) error {
 func (c *Converter) Alerts() (all []alert.Alert) {
 	for _, path := range c.failures.Keys() {
 		if f, _ := c.failures.Peek(path); time.Since(f.at) < ffmpeg.FailureTTL {
-			all = append(all, alert.Alert{Path: path, Message: "stored audio is not converted", Error: f.String()})
+			all = append(all, alert.Alert{
+				Kind: alert.ConversionFailed, Subject: "stored audio", Path: path,
+				Message: "stored audio is not converted", Error: f.String(),
+			})
 		}
 	}
 	return all

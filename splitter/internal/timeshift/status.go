@@ -191,14 +191,16 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 func (a *Archive) Alerts() (all []alert.Alert) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	add := func(message string, err error) { all = append(all, alert.Alert{Message: message, Error: err.Error()}) }
+	add := func(kind alert.Kind, message string, err error) {
+		all = append(all, alert.Alert{Kind: kind, Message: message, Error: err.Error()})
+	}
 	if a.openErr != nil {
-		add("-timeshift.dir is not available, so nothing is recorded", a.openErr)
+		add(alert.StorageFailed, "-timeshift.dir is not available, so nothing is recorded", a.openErr)
 	} else if err := a.recentProblem(); err != nil {
-		add("a time-shift file is damaged or inaccessible", err)
+		add(alert.RecordingFailed, "a time-shift file is damaged or inaccessible", err)
 	}
 	if !a.crowdedAt.IsZero() {
-		add(crowdedMessage, errCrowded)
+		add(alert.RecordingShort, crowdedMessage, errCrowded)
 	}
 	return all
 }

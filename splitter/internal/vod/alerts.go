@@ -19,17 +19,23 @@ func (l *Library) Alerts() (all []alert.Alert) {
 	for i, m := range l.mounts {
 		if err := errs[i]; err != nil {
 			message := "the VOD folder of " + m.pathPrefix + " is not available"
-			all = append(all, alert.Alert{Message: message, Error: err.Error()})
+			all = append(all, alert.Alert{
+				Kind: alert.StorageFailed, Subject: m.pathPrefix, Message: message, Error: err.Error(),
+			})
 		}
 		if r := m.access.bucket.Rejection(); r != nil {
 			message := "the VOD bucket of " + m.pathPrefix + " is not available"
-			all = append(all, alert.Alert{Message: message, Error: r.Error(), Since: r.Since})
+			all = append(all, alert.Alert{
+				Kind: alert.BucketRejects, Subject: m.pathPrefix, Message: message, Error: r.Error(), Since: r.Since,
+			})
 		}
 	}
 	for path := range l.channelFiles {
 		if skipped := l.SkippedAssets(path); len(skipped) > 0 {
 			message := fmt.Sprintf("the channel skips %d of its assets", len(skipped))
-			all = append(all, alert.Alert{Path: path, Message: message, Error: skipped[0].Error()})
+			all = append(all, alert.Alert{
+				Kind: alert.AssetsSkipped, Path: path, Message: message, Error: skipped[0].Error(),
+			})
 		}
 	}
 	return all

@@ -6,6 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
 	"weir/proxy/alert"
 	"weir/proxy/source"
 	"weir/proxy/stream"
@@ -13,6 +16,40 @@ import (
 
 // An Alert is something that is wrong now.
 type Alert = alert.Alert
+
+// alertGauges count the current alerts.
+type alertGauges struct {
+	all    prometheus.Gauge
+	byKind *prometheus.GaugeVec
+	counts map[alert.Kind]int // of every kind that has occurred
+}
+
+func newAlertGauges(reg prometheus.Registerer) alertGauges {
+	g := alertGauges{
+		all: promauto.With(reg).NewGauge(prometheus.GaugeOpts{
+			Name: "weir_alerts", Help: "Problems that the dashboard and weir alerts list.",
+		}),
+		byKind: promauto.With(reg).NewGaugeVec(prometheus.GaugeOpts{
+			Name: "weir_alerts_by_kind", Help: "Problems that the dashboard and weir alerts list, by their kind.",
+		}, []string{"kind"}),
+		counts: map[alert.Kind]int{alert.ViewersFailing: 0, alert.ViewersLimited: 0},
+	}
+	g.set(nil)
+	return g
+}
+
+func (g alertGauges) set(current []Alert) {
+	g.all.Set(float64(len(current)))
+	for kind := range g.counts {
+		g.counts[kind] = 0
+	}
+	for _, a := range current {
+		g.counts[a.Kind]++
+	}
+	for kind, n := range g.counts {
+		g.byKind.WithLabelValues(string(kind)).Set(float64(n))
+	}
+}
 
 // listAlerts lists the alerts of the edge, then those of origins, then those of streams.
 func (s *Server) listAlerts(r *http.Request) (ListPage[Alert], error) {
@@ -42,10 +79,10 @@ func edgeAlerts(components []Alert, hasDetails bool) (all []Alert) {
 
 func (s *Server) originAlerts() (all []Alert) {
 	for _, o := range s.cfg.Balancer.Servers() {
-		a := Alert{Origin: o.Name, Since: o.Since}
+		a := Alert{Kind: alert.OriginDown, Origin: o.Name, Since: o.Since}
 		switch {
 		case o.Trouble != "":
-			a.Message, a.Since = o.Trouble, o.Worse
+			a.Kind, a.Message, a.Since = alert.BucketRejects, o.Trouble, o.Worse
 		case o.State == "down", o.State == "ejected":
 			a.Message = strings.TrimSuffix(o.State+": "+o.Reason, ": ")
 			a.HasOwnEvent = true
@@ -69,13 +106,13 @@ func (s *Server) streamAlerts() (all []Alert) {
 	}
 	hasFailed := func(path string) bool { return streams[stream.Key{Path: path}].Status.State == stream.Failed }
 	add := func(k stream.Key, status stream.Status, problem string) {
-		a := Alert{Path: k.Path, Query: k.Query, Message: problem}
+		a := Alert{Kind: alert.MediaProblem, Path: k.Path, Query: k.Query, Message: problem}
 		if status.State == stream.Failed {
 			if !s.attributeFailure(&a, hasFailed) {
 				return
 			}
 			a.Message, a.Error, a.Since = cmp.Or(status.Reason.Description(), "failed"), status.LastError, status.Since
-			a.HasOwnEvent = true
+			a.Kind, a.HasOwnEvent = alert.StreamFailed, true
 			if cause, ok := s.causeOf(k.Path, status.Reason); ok {
 				byCause[cause] = append(byCause[cause], a)
 				return

@@ -79,7 +79,7 @@ type Server struct {
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
 	samples  loadSampleLog
-	alerts   prometheus.Gauge
+	alerts   alertGauges
 	natural  atomic.Pointer[naturalSortKeys] // of the last sorted list
 	editing  sync.Mutex                      // serializes the changes that read before they write
 }
@@ -89,11 +89,8 @@ func New(cfg Config) *Server {
 	s := &Server{
 		cfg: cfg, states: cfg.Balancer.Streams(), process: prometheus.NewRegistry(),
 		tests: make(chan struct{}, maxSourceTests), channels: cfg.VOD.LinearChannels(),
-		alerts: prometheus.NewGauge(prometheus.GaugeOpts{
-			Name: "weir_alerts", Help: "Problems that the dashboard and weir alerts list.",
-		}),
+		alerts: newAlertGauges(cfg.Metrics),
 	}
-	cfg.Metrics.MustRegister(s.alerts)
 	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts)
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.splitter, _ = s.part("splitter").(*splitter.Splitter)

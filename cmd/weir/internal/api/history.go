@@ -82,7 +82,7 @@ func (s *Server) Run(ctx context.Context) {
 		if !proxy.Sleep(ctx, sampleInterval) {
 			return
 		}
-		s.alerts.Set(float64(s.states.Alerts.Announce(s.states.Events)))
+		s.alerts.set(s.states.Alerts.Announce(s.states.Events))
 	}
 }
 

@@ -1227,8 +1227,10 @@ components:
     Alert:
       type: object
       description: It concerns the stream at `path`, or `origin`, or else the edge.
-      required: [message]
+      required: [kind, message]
       properties:
+        kind: {type: string, description: "Such as `origin_down`. It is stable, unlike `message`."}
+        reason: {type: string, description: "The main one for which viewers fail or are refused, as in the access log."}
         path: *text
         query: *text
         origin: *text
@@ -1284,6 +1286,7 @@ components:
                  publisher.disconnected, push.up, push.down, push.idle, timeshift.gap, timeshift.exported,
                  alert.raised, alert.cleared]
         message: {type: string, description: Of an alert.}
+        kind: {type: string, description: Of an alert.}
         time: *time
         node: *text
         path: *text

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/alert"
 	"weir/proxy/pathrule"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
@@ -179,7 +180,7 @@ func (s *Server) pushAlerts() (all []Alert) {
 			if one.State == stream.PushSending && one.LastErrorAt.After(one.Since) {
 				all = append(all, Alert{
 					Path: one.Path, Push: p.ID, Message: "the push " + p.ID + " may not be usable at " + p.Server,
-					Error: one.LastError, Since: one.LastErrorAt,
+					Kind: alert.PushUnusable, Error: one.LastError, Since: one.LastErrorAt,
 				})
 			}
 			if one.State == stream.PushFailed {
@@ -187,7 +188,7 @@ func (s *Server) pushAlerts() (all []Alert) {
 				cause := [2]string{p.Server, one.LastError[strings.LastIndexByte(one.LastError, ':')+1:]}
 				byCause[cause] = append(byCause[cause], Alert{
 					Path: one.Path, Push: p.ID, Message: "the push " + p.ID + " to " + p.Server + " fails",
-					Error: one.LastError, Since: one.Since, HasOwnEvent: true,
+					Kind: alert.PushFailed, Error: one.LastError, Since: one.Since, HasOwnEvent: true,
 				})
 			}
 		}

@@ -3,6 +3,7 @@ package api
 import (
 	"net/http"
 
+	"weir/proxy/alert"
 	"weir/proxy/stream"
 )
 
@@ -38,13 +39,20 @@ func (c streamCatalog) addExportURL(r *http.Request, s *Stream, file string) {
 func (s *Server) timeshiftAlerts() (all []Alert) {
 	for _, t := range s.splitter.TimeshiftDisk().Streams {
 		if t.Error != "" {
-			all = append(all, Alert{Path: t.Path, Message: "the time-shift recording fails", Error: t.Error})
+			all = append(all, Alert{
+				Kind: alert.RecordingFailed, Path: t.Path, Message: "the time-shift recording fails", Error: t.Error,
+			})
 		}
 		if t.Warning != "" {
-			all = append(all, Alert{Path: t.Path, Message: "time-shift keeps less than its window", Error: t.Warning})
+			all = append(all, Alert{
+				Kind: alert.RecordingShort, Path: t.Path, Message: "time-shift keeps less than its window",
+				Error: t.Warning,
+			})
 		}
 		if x := t.Export; x != nil && x.Error != "" {
-			all = append(all, Alert{Path: t.Path, Message: "the time-shift export is incomplete", Error: x.Error})
+			all = append(all, Alert{
+				Kind: alert.ExportFailed, Path: t.Path, Message: "the time-shift export is incomplete", Error: x.Error,
+			})
 		}
 	}
 	return all

@@ -80,7 +80,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{
 		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
-		adminToken: c.admin.Token, binaryUpgrader: upgrader,
+		adminToken: c.admin.Token, binaryUpgrader: upgrader, alerts: alert.Registry{Log: log},
 	}
 	env := proxy.Env{
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,

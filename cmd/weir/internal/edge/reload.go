@@ -25,6 +25,7 @@ import (
 	"weir/cmd/weir/internal/state"
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/cluster"
 	"weir/splitter"
 )
@@ -114,7 +115,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		}
 		r.log.Warn("configuration reload failed", zap.Error(err), zap.Strings("mistakes", done.Mistakes))
 		r.failure.Store(&api.Alert{
-			Message: "configuration reload failed", Since: time.Now(),
+			Kind: alert.ReloadFailed, Message: "configuration reload failed", Since: time.Now(),
 			Error: strings.Join(append([]string{err.Error()}, done.Mistakes...), "; "),
 		})
 	}()

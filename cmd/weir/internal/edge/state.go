@@ -10,6 +10,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/state"
+	"weir/proxy/alert"
 )
 
 // A storedKind is one kind of entry that the admin API changes. An edge has entries of its own in one file, and gets
@@ -107,7 +108,9 @@ func (n *Node) configAlerts() (all []api.Alert) {
 		all = append(all, *a)
 	}
 	for path, d := range r.DisabledSources() {
-		all = append(all, api.Alert{Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since})
+		all = append(all, api.Alert{
+			Kind: alert.SourceDisabled, Path: path, Message: "the source is disabled", Error: d.Error, Since: d.Since,
+		})
 	}
 	if !n.store.IsOff() {
 		return all
@@ -121,8 +124,9 @@ func (n *Node) configAlerts() (all []api.Alert) {
 		}
 	}
 	if unsaved > 0 {
-		all = append(all, api.Alert{Message: fmt.Sprintf("a restart would lose %d of the sources, pushes, ladders and "+
-			"revocations; to save them, set source-file in the configuration and run weir upgrade", unsaved)})
+		all = append(all, api.Alert{Kind: alert.StateUnsaved, Message: fmt.Sprintf(
+			"a restart would lose %d of the sources, pushes, ladders and revocations; "+
+				"to save them, set source-file in the configuration and run weir upgrade", unsaved)})
 	}
 	return all
 }

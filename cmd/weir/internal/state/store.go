@@ -216,6 +216,7 @@ func (s *Store) report(err error) {
 		return
 	}
 	a := *cmp.Or(old, &alert.Alert{
+		Kind:    alert.StateUnsaved,
 		Message: "cannot write the state directory, so a restart would undo changes; repair it, or set source-file",
 		Since:   time.Now(),
 	})

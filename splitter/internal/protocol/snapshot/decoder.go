@@ -53,7 +53,10 @@ func (d *jpegDecoder) decode(ctx context.Context, path string, mp4 []byte) ([]by
 func (d *jpegDecoder) alerts() (all []alert.Alert) {
 	for _, path := range d.failures.Keys() {
 		if f, _ := d.failures.Peek(path); f.isRecent() {
-			all = append(all, alert.Alert{Path: path, Message: "a JPEG snapshot has failed", Error: f.err.Error()})
+			all = append(all, alert.Alert{
+				Kind: alert.ConversionFailed, Subject: "snapshot", Path: path,
+				Message: "a JPEG snapshot has failed", Error: f.err.Error(),
+			})
 		}
 	}
 	return all

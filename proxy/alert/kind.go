@@ -1,0 +1,39 @@
+package alert
+
+// A Kind identifies a type of alert for programs. Unlike the message, it stays the same in later releases.
+type Kind string
+
+// The kinds, which docs/reference/monitoring.md explains.
+const (
+	ViewersFailing Kind = "viewers_failing"
+	ViewersLimited Kind = "viewers_limited"
+
+	StreamFailed     Kind = "stream_failed"
+	MediaProblem     Kind = "media_problem"
+	BackupOnAir      Kind = "backup_on_air"
+	ConversionFailed Kind = "conversion_failed"
+	PublisherRefused Kind = "publisher_refused"
+	PushFailed       Kind = "push_failed"
+	PushUnusable     Kind = "push_unusable"
+	AssetsSkipped    Kind = "assets_skipped"
+
+	OriginDown    Kind = "origin_down"
+	BucketRejects Kind = "bucket_rejects"
+
+	DiskSlow        Kind = "disk_slow"
+	StorageFailed   Kind = "storage_failed"
+	RecordingFailed Kind = "recording_failed"
+	RecordingShort  Kind = "recording_short"
+	ExportFailed    Kind = "export_failed"
+
+	OriginUnused   Kind = "origin_unused"
+	UntrustedProxy Kind = "untrusted_proxy"
+	NotShared      Kind = "not_shared"
+	ReloadFailed   Kind = "reload_failed"
+	SourceDisabled Kind = "source_disabled"
+	StateUnsaved   Kind = "state_unsaved"
+
+	Draining Kind = "draining"
+	Degraded Kind = "degraded"
+	EdgeLost Kind = "edge_lost"
+)
