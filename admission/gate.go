@@ -398,6 +398,16 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	return id
 }
 
+// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests. It is internal
+// to Weir.
+func (g *Gate) StreamOf(v *proxy.Viewer) (stream string, isPlaying bool) {
+	id := g.identify(v)
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	slot := g.slots.http[id.key]
+	return id.stream, slot != nil && slot.playlist && slot.succeeded
+}
+
 // folderKey returns the key of the slot that v would hold as a viewer of the stream in the requested file's folder. If
 // v already holds that slot, the file counts as part of that stream, even if it is named like a download.
 func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {

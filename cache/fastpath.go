@@ -16,6 +16,7 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/outcome"
 )
 
 var _ proxy.FastHandler = (*Cache)(nil)
@@ -173,6 +174,7 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	limitLiveLifetime(headers, m, m.Query)
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
+	delete(headers, outcome.IDHeader) // that of the fill
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
 	return forward.AppendFields([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
 }

@@ -17,6 +17,7 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -29,6 +30,7 @@ type cacheFill struct {
 	stale      *object          // cached, if it can be revalidated; otherwise nil
 	slice      *rules.ByteRange // the range to request; nil for the whole object
 	attempts   *search.Attempts // the leader's, if there is one
+	trace      *outcome.Trace   // that of request, for the waiting viewers to read
 	hints      chan http.Header
 	private    chan *http.Response // delivers a response that only the leader may have
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
@@ -74,7 +76,7 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 	f := &cacheFill{
 		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4),
 	}
-	f.attempts = cmp.Or(leader, new(search.Attempts))
+	f.attempts, f.trace = cmp.Or(leader, new(search.Attempts)), a.trace
 	if leader != nil {
 		f.private, f.leaderGone = make(chan *http.Response), make(chan struct{})
 	}

@@ -10,6 +10,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -18,6 +19,7 @@ type fillRequest struct {
 	sharing.Request
 	directives rules.RequestDirectives
 	byteRange  rangeRequest
+	trace      *outcome.Trace // of the viewer's request; may be nil
 }
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.
@@ -31,7 +33,7 @@ func (c *Cache) isManifest(cl media.FileClass) bool { return cl.IsManifest() && 
 // newFillRequest reduces a viewer's request to one that can be shared.
 func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 	edge := sharing.Edge{ID: c.id, Keys: &c.keys, IsMedia: c.hasMediaRules(media.ClassOfPath(req.URL.Path))}
-	a := &fillRequest{Request: c.sharing.NewRequest(req, edge)}
+	a := &fillRequest{Request: c.sharing.NewRequest(req, edge), trace: outcome.TraceOf(req.Context())}
 	a.directives = c.directivesOf(req, a.Key)
 	return a
 }
@@ -46,7 +48,8 @@ func (c *Cache) newInternalRequest(t keys.RequestTarget, host string) *fillReque
 
 // httpRequest returns the request to send to the origin.
 func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
-	req := a.HTTP(ctx)
+	req := a.HTTP(outcome.WithTrace(ctx, a.trace))
+	a.trace.SetHeaders(req.Header)
 	if a.byteRange.header != "" {
 		req.Header["Range"] = []string{a.byteRange.header}
 	}

@@ -10,6 +10,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 // ReadPart implements store.CacheCallbacks.
@@ -22,7 +23,8 @@ func (s *storage) ReadPart(
 // A sliceRequest is for missing bytes of a cached object.
 type sliceRequest struct {
 	meta     *objectMetadata
-	client   netip.Addr // of the viewer that needs them, if the origin may check it
+	client   netip.Addr     // of the viewer that needs them, if the origin may check it
+	trace    *outcome.Trace // of that viewer's request
 	from, to int64
 }
 
@@ -34,18 +36,19 @@ func (v *viewerRequest) sliceRequest(m *objectMetadata) sliceRequest {
 		own.Query = v.key.Query
 		m = &own
 	}
-	return sliceRequest{meta: m, client: sharing.ClientOf(v.req)}
+	return sliceRequest{meta: m, client: sharing.ClientOf(v.req), trace: outcome.TraceOf(v.req.Context())}
 }
 
-// sliceFetcher returns a function that fetches slices of m for this viewer, or nil if they are the same for all. It may
-// outlive the request.
-func (v *viewerRequest) sliceFetcher(m *objectMetadata) store.SliceFetcher {
-	if !m.Sliced || m.Query == "" && v.key.Query == "" && len(m.Vary) == 0 {
+// sliceFetcher returns a function that fetches the slices of s for this viewer, and may outlive the request. It returns
+// nil if they are all cached, and the same for all viewers.
+func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteRange) store.SliceFetcher {
+	isSameForAll := m.Query == "" && v.key.Query == "" && len(m.Vary) == 0
+	if !m.Sliced || isSameForAll && !o.HasGap(s.From, s.To) {
 		return nil
 	}
 	c, own := v.c, v.sliceRequest(m)
 	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
-		return c.readRange(ctx, sliceRequest{own.meta, own.client, from, to}, read)
+		return c.readRange(ctx, sliceRequest{own.meta, own.client, own.trace, from, to}, read)
 	}
 }
 
@@ -64,7 +67,7 @@ func (c *Cache) readRange(
 // newRangeBody returns a reader for a range of a cached object. The origin request is sent on the first read.
 func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *chainedRangeReader {
 	m, a := r.meta, c.newRefetchRequest(r.meta)
-	a.Client = r.client
+	a.Client, a.trace = r.client, r.trace
 	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
 	version := objectVersion{header: m.Header, size: m.Size, hasUnkeyed: m.Query != m.keyedQuery()}
 	return c.newJoinedBody(request, version, rules.ByteRange{From: r.from, To: r.to})

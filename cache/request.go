@@ -205,6 +205,9 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 		return false
 	}
 	v.status = cacheStatus{fwd: why, collapsed: !first}
+	if !first {
+		a.trace.Join(f.trace)
+	}
 	res, end := v.waitForFill(f, first, timeout)
 	switch end {
 	case viewerLeft:

@@ -275,7 +275,7 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
 	r.IsWarming = w.req.UserAgent() == warmUserAgent
-	r.Fetch = w.sliceFetcher(m)
+	r.Fetch = w.sliceFetcher(b.o, m, s)
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {
 		return false, err

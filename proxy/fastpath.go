@@ -47,6 +47,8 @@ type FastResponse struct {
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
 	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 
+	Refusal *Refusal // set if the response is one
+
 	// ZeroCopy promises that the pages of Body are never written again, not even after Done. The kernel may then send
 	// from them without a copy.
 	ZeroCopy bool

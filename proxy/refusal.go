@@ -12,6 +12,7 @@ import (
 	"time"
 	"unicode"
 
+	"weir/proxy/optional"
 	"weir/proxy/wire"
 )
 
@@ -229,6 +230,7 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 
 // WriteHTTP writes the HTTP response for the refusal.
 func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
+	r.record(w)
 	code, phrase := r.HTTP()
 	if r.RetryAfter > 0 {
 		w.Header().Set("Retry-After", formatSeconds(r.RetryAfter))
@@ -243,6 +245,16 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 		phrase += ": " + r.Detail
 	}
 	http.Error(w, phrase, code)
+}
+
+// record passes the refusal to the writer, at or below w, that records how the request ends.
+func (r *Refusal) record(w http.ResponseWriter) {
+	switch w := w.(type) {
+	case optional.RefusalRecorder[*Refusal]:
+		w.RecordRefusal(r)
+	case optional.Unwrapper:
+		r.record(w.Unwrap())
+	}
 }
 
 // formatSeconds formats d for Retry-After. It rounds up, so that clients do not retry too early.

@@ -13,6 +13,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 const (
@@ -107,7 +108,7 @@ func (clientQueueFullError) Error() string {
 
 // refuseBusy returns a refusal with a random Retry-After of 1 to 5 seconds.
 func refuseBusy(msg string) error {
-	r := refuse(proxy.TooFast, msg)
-	r.RetryAfter = time.Second + mathrand.N(4*time.Second)
-	return r
+	return &proxy.Refusal{
+		Reason: proxy.TooFast, RetryAfter: time.Second + mathrand.N(4*time.Second), Err: outcome.GuessError(msg),
+	}
 }

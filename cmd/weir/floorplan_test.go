@@ -15,7 +15,7 @@ const (
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
-		"proxy/declaration "
+		"proxy/declaration proxy/outcome "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "

@@ -18,6 +18,8 @@ import (
 	"weir/proxy"
 	"weir/proxy/login"
 	"weir/proxy/moment"
+	"weir/proxy/outcome"
+	"weir/proxy/search"
 	"weir/proxy/tcp"
 )
 
@@ -231,6 +233,7 @@ type originConn struct {
 	*net.TCPConn // nil for sources that are not dialed
 	reader       io.Reader
 	o            *origin
+	meter        *outcome.OriginMeter
 	release      func()
 	opened       time.Time
 	lastMedia    moment.Time // set by the user of the link
@@ -253,7 +256,7 @@ func (c *originConn) Close() error {
 }
 
 func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
-	c := &originConn{TCPConn: conn, o: o, release: release, opened: time.Now()}
+	c := &originConn{TCPConn: conn, o: o, meter: d.recorder.metrics.meterOf(o), release: release, opened: time.Now()}
 	fail := func(err error) { d.recorder.recordSessionFailure(o, c, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
@@ -312,10 +315,13 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	}
 	c, err := d.open(dctx, o)
 	if err != nil {
-		err = &dialError{o.name, err}
+		err = &dialError{o.name, outcome.AtOrigin(o.name, err)}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
 		d.recorder.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
+		if err != nil {
+			d.recorder.metrics.meterOf(o).Add(search.Answer{Verdict: search.Broken}, 0)
+		}
 	}
 	return c, err
 }

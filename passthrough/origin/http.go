@@ -19,6 +19,7 @@ import (
 	"weir/proxy/egress"
 	"weir/proxy/forward"
 	"weir/proxy/login"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -96,6 +97,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	if best.res == nil {
 		return nil, rr.failure()
 	}
+	outcome.TraceOf(req.Context()).SetSupplier(best.o.name, false)
 	if search.OfHTTP(best.res).Verdict != search.Broken && best.res.StatusCode != http.StatusServiceUnavailable {
 		hr.recorder.recordSuccess(best.o)
 	}
@@ -206,7 +208,7 @@ func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTime
 	if logsIn && hr.logins.Begin(attempt) != nil {
 		return nil, refuseUnsent(out, loginRefusal())
 	}
-	res, err := o.roundTrip(out, w)
+	res, err := hr.exchange(o, out, w)
 	if err != nil {
 		return nil, hr.reportError(out.Context(), o, err)
 	}
@@ -245,7 +247,7 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 	if err != nil {
 		return nil, err
 	}
-	res, err := o.roundTrip(signed, w)
+	res, err := hr.exchange(o, signed, w)
 	if err == nil {
 		err = o.Bucket.Check(res)
 	}
@@ -255,13 +257,17 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 	return res, nil
 }
 
-func (o *origin) roundTrip(out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+// exchange sends out as it is, and counts its result.
+func (hr *httpRouter) exchange(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
 	o.awaitingHeader.Add(1)
 	defer o.awaitingHeader.Add(-1)
+	outcome.TraceOf(out.Context()).BeginAttempt(o.name, false)
+	began := time.Now()
 	res, err := httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
 	if o.Proxy != nil {
-		return egress.Check(res, err)
+		res, err = egress.Check(res, err)
 	}
+	hr.metrics.countResponse(o, out, res, err, time.Since(began))
 	return res, err
 }
 

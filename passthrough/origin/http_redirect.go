@@ -11,6 +11,7 @@ import (
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 	"weir/proxy/search"
 )
@@ -124,6 +125,7 @@ func (x *exchange) canFollow(next *origin, local string) bool {
 var portableHeaders = []string{
 	"Accept", "Cache-Control", "Connection", "Forwarded", "Icy-Metadata", "If-", "Origin", "Pragma", "Range", "Referer",
 	"Sec-Fetch-", "Sec-Websocket-Key", "Sec-Websocket-Version", "Upgrade", "User-Agent", "Via", "X-Forwarded-",
+	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader,
 }
 
 // withoutCredentials returns a copy of a viewer's header for another host than the one that the viewer has addressed.

@@ -10,6 +10,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/download"
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/stream"
 )
 
@@ -19,6 +20,7 @@ const originMetricPrefix = "weir_passthrough_origin_"
 type metrics struct {
 	dials, dialFailures, probes, probeFailures, ejections prometheus.Counter
 	hedged                                                atomic.Uint64
+	results                                               *outcome.OriginMetrics
 }
 
 func newMetrics(
@@ -29,6 +31,7 @@ func newMetrics(
 		return factory.NewCounter(prometheus.CounterOpts{Name: originMetricPrefix + name + "_total", Help: help})
 	}
 	m := &metrics{
+		results:       outcome.NewOriginMetrics(reg),
 		dials:         counter("dials", "Connection attempts to origins on behalf of viewers."),
 		dialFailures:  counter("dial_failures", "Failed connection attempts to origins on behalf of viewers."),
 		probes:        counter("probes", "Health checks of origins."),

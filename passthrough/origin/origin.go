@@ -18,6 +18,7 @@ import (
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -55,6 +56,7 @@ type originState struct {
 	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
 	awaitingHeader atomic.Int64
+	meter          atomic.Pointer[outcome.OriginMeter] // see metrics.meterOf
 
 	checker     health.Probe // used only by the probe goroutine
 	probedUntil moment.Time  // until when a probe delays the new sessions of a source

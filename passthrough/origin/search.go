@@ -3,7 +3,6 @@ package origin
 import (
 	"cmp"
 	"context"
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -13,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -85,7 +85,7 @@ func (o *origin) isFlooded(p *pool, q selectionCriteria) bool {
 	return q.isUnknown && len(p.origins) > 1 && o.misses.Tokens() < 1
 }
 
-var errFlood = errors.New("too many requests for streams that no origin has")
+var errFlood = outcome.GuessError("too many requests for streams that no origin has")
 
 // floodRefusal returns the error for an unknown stream while all origins are flooded. For RTSP it is 404, since the
 // splitter also asks on behalf of HTTP viewers, and must leave those to an HTTP origin. Over HTTP, 404 would make

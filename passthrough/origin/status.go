@@ -10,6 +10,7 @@ import (
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/outcome"
 	"weir/proxy/stream"
 )
 
@@ -51,6 +52,8 @@ type OriginStatus struct {
 	Ejections   uint64    `json:"ejections"`
 	LastError   string    `json:"last_error,omitempty"` // from any dial, probe or session
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+
+	Recent outcome.OriginResults `json:"recent,omitzero"`
 
 	Probe         string    `json:"probe"` // kind of probe, or "off"
 	Probes        uint64    `json:"probes"`
@@ -113,8 +116,8 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	s := OriginStatus{
 		Name: o.name, Scheme: o.URL.Scheme, Path: o.Source, Pools: o.Paths, Strip: o.StripsPrefix,
 		Weight: o.Weight, Sessions: o.sessions,
-		Discovered: o.Discovered,
-		State:      o.health.State(), Since: o.since, Worse: o.login.since,
+		Discovered: o.Discovered, Recent: o.meter.Load().Recent(),
+		State: o.health.State(), Since: o.since, Worse: o.login.since,
 		Dials: o.dials, Failures: o.failures, Ejections: o.ejects,
 		LastError: o.lastErr, LastErrorAt: o.lastErrAt,
 		Probe: probe, Probes: o.probes, ProbeFailures: o.probeFails,

@@ -7,6 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 // A migrationError explains why sessions cannot fail over. reason is one of a few constants and is used as a metric
@@ -87,7 +88,18 @@ func (uc *upstreamConn) failSessions(err error) {
 		uc.relay.metrics.movesFailed.WithLabelValues(s.reason).Inc()
 		uc.log.Info("sessions closed: the origin failed and failover was not possible", zap.NamedError("cause", cause),
 			zap.NamedError("why", err), zap.Int("sessions", sessions))
+		uc.interruptSessions(cause)
 	}
 	uc.viewer.abort("the connection to the origin closed")
 	uc.endSessions("the connection to the origin closed")
+}
+
+// interruptSessions records that the sessions end because of their origin, unless that has ended the stream.
+func (uc *upstreamConn) interruptSessions(cause error) {
+	if errors.Is(cause, errEnded) {
+		return
+	}
+	for _, s := range uc.listSessions() {
+		outcome.TraceOfSession(s.usage.ticket).Interrupt(outcome.Truncated)
+	}
 }

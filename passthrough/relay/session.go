@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/wire"
 )
 
@@ -73,6 +74,7 @@ func (s *session) end(reason string) {
 		for _, t := range tracks {
 			t.free()
 		}
+		outcome.TraceOfSession(s.usage.ticket).SetSupplier(at.conn.link.Origin, false)
 		s.usage.ticket.Close()
 		close(s.done)
 		s.log.Debug("session closed", zap.Uint64("bytes", s.usage.bytes.Load()),

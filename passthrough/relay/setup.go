@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
@@ -32,6 +33,7 @@ func (su *pendingSetup) release() {
 		su.track.free()
 	}
 	if su.ticket != nil {
+		outcome.DiscardSession(su.ticket)
 		su.ticket.Close()
 	}
 }
@@ -123,6 +125,7 @@ func (uc *upstreamConn) finishSetup(tx *originTransaction, res *wire.Response) (
 		return "", err
 	}
 	if su.ticket != nil { // the track joined an existing session, which has its own ticket
+		outcome.DiscardSession(su.ticket)
 		su.ticket.Close()
 	}
 	su.track.setupRequest, su.track.transport = saveRequest(tx.req), su.transport

@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
 )
@@ -164,10 +165,13 @@ func (uc *upstreamConn) cachedDescribe(req *wire.Request) *wire.Response {
 // roundTrip sends a request and waits for its response.
 func (uc *upstreamConn) roundTrip(ctx context.Context, tx *originTransaction) (*wire.Response, error) {
 	tx.done, tx.authRetried = make(chan transactionResult, 1), false
+	began := time.Now()
 	if err := uc.forward(ctx, tx); err != nil {
 		return nil, err
 	}
-	return tx.wait(ctx)
+	res, err := tx.wait(ctx)
+	outcome.CountAnswer(ctx, uc.link, answerOf(tx.req, res, err), began)
+	return res, err
 }
 
 // wait blocks until the result arrives on tx.done or ctx ends.
@@ -239,8 +243,19 @@ func (uc *upstreamConn) finishTransaction(tx *originTransaction, res *wire.Respo
 		uc.viewer.fullOrigins.Store(nil)
 		tx.session.onResponse(uc, tx.req, res)
 	}
+	if res.Code >= 400 {
+		uc.recordError(tx, res.Code)
+	}
 	tx.conn.respond(tx, uc.rewriteResponse(tx, res, out))
 	return nil
+}
+
+// recordError records an error status that the viewer gets from the origin.
+func (uc *upstreamConn) recordError(tx *originTransaction, status int) {
+	rec := outcome.NewRecord(tx.conn.rc.Viewer)
+	rec.Method, rec.Status, rec.Reason, rec.Trace = tx.req.Method, status, outcome.OriginStatus, new(outcome.Trace)
+	rec.Trace.SetSupplier(uc.link.Origin, false)
+	outcome.Of(uc.relay.Env.Gate).Add(&rec)
 }
 
 // rewriteResponse returns the viewer's version of an origin's response.

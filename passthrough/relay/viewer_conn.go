@@ -15,6 +15,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/wire"
 )
@@ -239,6 +240,7 @@ func (c *viewerConn) refuse(tx *originTransaction, r *proxy.Refusal) {
 	tx.dropSetup()
 	c.relay.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	c.log.Debug("refused", zap.String("method", tx.req.Method), zap.Error(r))
+	outcome.Of(c.relay.Env.Gate).Refuse(c.rc.Viewer, tx.req.Method, r)
 	res := r.Response(tx.req)
 	if r.Reason == proxy.UnknownFeature {
 		res.Header.Add("Unsupported", strings.Join(unsupportedOptions(tx.req.Header), ", "))

@@ -1,11 +1,7 @@
-// Package access writes the access log: one line for each completed HTTP request, each ended RTSP session, and each
-// refusal by admission control.
+// Package access writes the access log: one line for each record of package outcome.
 //
-// It wraps the handler chain ([Log.Wrap]) and admission control ([Log.Gate]). Lines are buffered in memory and written
-// by Run, so that viewers never wait for the disk. Beyond 8 MiB of unwritten lines, new ones are dropped and counted.
-//
-// Lines contain no queries and no credentials. Malformed requests that the front rejects are not logged, and bytes on
-// upgraded connections, such as WebSockets, are not counted.
+// Lines are buffered in memory and written by Run, so that viewers never wait for the disk. Beyond 8 MiB of unwritten
+// lines, new ones are dropped and counted.
 package access
 
 import (
@@ -23,6 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 const (
@@ -44,10 +41,10 @@ type Options struct {
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
 	fs.StringVar(&o.File, "log.access", "",
-		"access log `file`, with one line per HTTP request and RTSP session; - is standard output, and empty "+
+		"access log `file`, with one line per HTTP request, session and refusal; - is standard output, and empty "+
 			"disables it. It is reopened on SIGHUP and after rotation")
 	fs.StringVar(&o.Format, "log.access-format", "json",
-		"format of the access log: `json|common`. The Common Log Format has no durations or cache results")
+		"format of the access log: `json|common`. The Common Log Format has only the client, request, status and size")
 	return o
 }
 
@@ -173,8 +170,8 @@ func (l *Log) recordResult(err error) {
 	}
 }
 
-// write appends a line to the buffer.
-func (l *Log) write(e *entry) {
+// Add appends a line to the buffer. Like package outcome, it is internal to Weir.
+func (l *Log) Add(r *outcome.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if len(l.buf)+l.flushing > maxBuffered {
@@ -182,9 +179,9 @@ func (l *Log) write(e *entry) {
 		return
 	}
 	if l.opt.Format == "common" {
-		l.buf = e.appendCommon(l.buf)
+		l.buf = r.AppendCommon(l.buf)
 	} else {
-		l.buf = e.appendJSON(l.buf)
+		l.buf = r.AppendJSON(l.buf)
 	}
 	l.lines++
 	if len(l.buf) > flushThreshold && l.lastErr == nil { // after an error, retry only on the timer

@@ -21,6 +21,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/proxytest"
 )
 
@@ -207,7 +208,7 @@ func TestLinesAreBufferedWhileDiskIsFull(t *testing.T) {
 	written := 0
 	write := func() {
 		written++
-		l.write(&entry{path: fmt.Sprint("/", written)})
+		l.Add(&outcome.Record{Viewer: &proxy.Viewer{Path: fmt.Sprint("/", written)}})
 	}
 	write()
 	l.flush()
@@ -237,15 +238,15 @@ func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 // Lines that arrive during a slow write that then fails count against the same limit.
 func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
 	var l *Log
-	e := &entry{path: strings.Repeat("/x", 500)}
+	e := &outcome.Record{Viewer: &proxy.Viewer{Path: strings.Repeat("/x", 500)}}
 	l, err := New(Options{File: "-"}, writerFunc(func([]byte) (int, error) {
 		for lost := l.lost; l.lost == lost; {
-			l.write(e)
+			l.Add(e)
 		}
 		return 0, syscall.EIO
 	}), zap.NewNop())
 	proxytest.Must(t, err)
-	l.write(e)
+	l.Add(e)
 	for range 3 {
 		l.flush()
 	}

@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -119,6 +120,9 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	out.URL = target
 	proxy.SetPath(out.URL, written)
 	out.Header["Weir-Peer"] = []string{u.c.tokenFor(n, path.Clean(requested))}
+	trace := outcome.TraceOf(ctx)
+	trace.SetHeaders(out.Header)
+	trace.BeginAttempt(n.Name, true)
 	timer := time.AfterFunc(timeout, func() { cancel(errPeerTimeout) })
 	detector := &peerHangDetector{u: u, n: n, onHang: func() { cancel(errHung) }}
 	detector.begin()
@@ -142,6 +146,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		return nil, &peerError{n.Name, err}
 	}
 	res.Request = req
+	trace.SetSupplier(n.Name, true)
 	search.AttemptsOf(ctx).Charge(res.Header)
 	res.Body = &peerResponseBody{
 		ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel,

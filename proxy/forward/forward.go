@@ -109,7 +109,7 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 		// Respond with 508: after a 502 or 503, the edge that sent the request would try its next origin and loop
 		// again.
 		t.Failed()
-		http.Error(w, "Loop Detected", http.StatusLoopDetected)
+		(&proxy.Refusal{Reason: proxy.Loop}).WriteHTTP(w)
 		return
 	}
 	out := Request(req, h.id)

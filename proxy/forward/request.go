@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 // Request returns the upstream copy of a viewer's request, which shares its body. It removes the hop-by-hop headers,
@@ -18,6 +19,7 @@ func Request(req *http.Request, id string) *http.Request {
 	out.Header = RequestHeader(req, id)
 	out.Close = false
 	setForwarded(out.Header, req)
+	outcome.TraceOf(req.Context()).SetHeaders(out.Header)
 	if _, ok := out.Header["User-Agent"]; !ok {
 		out.Header["User-Agent"] = []string{""} // an empty value suppresses the default of http.Transport
 	}

@@ -1,6 +1,7 @@
 package front
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,6 +16,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/outcome"
 	"weir/proxy/tcp"
 )
 
@@ -289,6 +291,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	c.pipelined = b[n:]
 	c.beginRequest()
 	defer c.endRequest()
+	start := time.Now()
 	q := r.newHitQuery(c.f.clientAddr(c.addr, r.get))
 	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
 	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
@@ -297,7 +300,10 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 		if h := findHit(c.handler, &q.request); h != nil {
 			c.rules = c.f.rules.Load().AppendMatches(c.rules[:0], r.path)
 			rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
-			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules})
+			q.record = c.f.newRecord(&q.viewer, c.addr.Addr(), r.get)
+			q.record.Start, q.record.Protocol = start, "HTTP/1.1"
+			c.f.noteUntrustedProxy(c.addr, r.get)
+			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules}, &q.record)
 		}
 	}
 	c.checked = &q.viewer
@@ -323,14 +329,27 @@ func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastRespons
 }
 
 // writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
-func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy) (err error) {
+func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy, rec *outcome.Record) (err error) {
 	var sent int64
-	defer func() { h.Done(max(sent, 0)) }() // also if Wait panics
+	rec.Status = outcome.StatusClosed
+	defer func() { // also if Wait panics
+		rec.Bytes = max(sent, 0)
+		h.Done(rec.Bytes)
+		if err != nil {
+			rec.Reason = cmp.Or(rec.Reason, reasonOfWriteError(err))
+		}
+		c.f.outcomes.Add(rec)
+	}()
 	if h.Wait != nil {
 		h.Wait(c.requestCtx)                       // a disconnect is noticed only afterward
 		if err := c.requestCtx.Err(); err != nil { // the response may be that of a wait that was cut short
 			return err
 		}
+	}
+	rec.SetFastResponse(h)
+	if c.f.outcomes != nil {
+		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], outcome.IDHeader+": "...)
+		h.Header = append(rec.ID.AppendTo(h.Header), "\r\n\r\n"...)
 	}
 	h.Header = policy.applyEncoded(h.Header)
 	c.vec = append(append(c.vec[:0], h.Header), h.Body...)

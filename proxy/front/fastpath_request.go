@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 // A requestParseState tracks the position in an HTTP request up to which net/http has read.
@@ -56,11 +57,12 @@ type fastPathRequest struct {
 	headers                 [len(keptHeaders)]headerValueCount
 }
 
-// keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer or select
-// the response. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
+// keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer, select
+// the response or are logged. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
 var keptHeaders = [...]string{
 	"Accept-Encoding", "Authorization", "Cookie", "Origin", "User-Agent", xForwardedFor, forwarded,
 	xForwardedProto, xForwardedHost, xForwardedPrefix,
+	"Referer", outcome.IDHeader, outcome.CMCDSessionHeader, outcome.CMCDStatusHeader,
 }
 
 // headerValueCount holds a request header's value and its number of occurrences.
@@ -181,11 +183,12 @@ func (r *fastPathRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. A hit's only
+// A fastPathArgs holds the request, the viewer and the record of a hit, so that all take one allocation. Its only
 // other allocations are the copies of the request's text.
 type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer
+	record  outcome.Record
 }
 
 func (r *fastPathRequest) method() string {

@@ -43,6 +43,7 @@ import (
 	"weir/proxy/alert"
 	"weir/proxy/httprule"
 	"weir/proxy/inherit"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 )
 
@@ -75,8 +76,9 @@ type Config struct {
 type Front struct {
 	cfg                Config
 	log                *zap.Logger
-	certs              *certStore // nil without TLS
-	http, https        *listener  // nil if disabled
+	outcomes           *outcome.Recorder // may be nil
+	certs              *certStore        // nil without TLS
+	http, https        *listener         // nil if disabled
 	rtsp, rtsps        *listener
 	peerRTSP, peerHTTP *listener // nil without a cluster
 	ports              []protocolPort
@@ -105,7 +107,7 @@ var (
 func New(cfg Config) (*Front, error) {
 	f := &Front{
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
-		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1),
+		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1), outcomes: outcome.Of(cfg.Gate),
 	}
 	f.rules.Store(cfg.Rules)
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))

@@ -16,6 +16,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/httprule"
+	"weir/proxy/outcome"
 )
 
 const maxHTTPHeader = 64 << 10
@@ -95,29 +96,41 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	if isNavigation(r) {
 		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
-	if r.Method == http.MethodConnect {
-		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS") // RFC 9110 §15.5.6
-		http.Error(w, "CONNECT is not supported", http.StatusMethodNotAllowed)
+	start := time.Now()
+	path, rules, err := f.admitHTTP(r)
+	v := rules.Viewer
+	if v == nil { // it was refused before admission control
+		v = f.viewerOf(r, r.URL.Path)
+	}
+	rec := f.beginRecord(r, v, start)
+	defer f.outcomes.Add(rec)
+	if err != nil {
+		refuse(refusalWriter{w, rules, rec}, r, err)
 		return
+	}
+	f.serve(w, r, path, rules, rec)
+}
+
+var errConnect = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "CONNECT is not supported"}
+
+// admitHTTP returns the canonical path of a request, and its rules. Those have the viewer if it has been checked.
+func (f *Front) admitHTTP(r *http.Request) (path string, rules httprule.Editor, err error) {
+	if r.Method == http.MethodConnect {
+		return "", rules, errConnect
 	}
 	viewerPath, path, err := cleanPath(r.URL.EscapedPath())
 	if err != nil || r.URL.Opaque != "" { // "http:cam" has no path that could be checked
 		if !isLegacyEncoding(r.URL.Path) {
 			f.reportOffense(r)
 		}
-		writeRefusal(w, &proxy.Refusal{Reason: proxy.BadRequest})
-		return
+		return "", rules, &proxy.Refusal{Reason: proxy.BadRequest}
 	}
-	rules := httprule.Editor{Rules: f.rules.Load().AppendMatches(nil, path), Site: r.Header.Get("Origin")}
+	rules = httprule.Editor{Rules: f.rules.Load().AppendMatches(nil, path), Site: r.Header.Get("Origin")}
 	if !rules.Rules.Allows(r.Method) {
-		refuse(refusalWriter{w, rules}, r, errReadOnly)
-		return
+		return path, rules, errReadOnly
 	}
-	if rules.Viewer, err = f.checkHTTP(r, viewerPath); err != nil {
-		refuse(refusalWriter{w, rules}, r, err)
-		return
-	}
-	f.serve(w, r, path, rules)
+	rules.Viewer, err = f.checkHTTP(r, viewerPath)
+	return path, rules, err
 }
 
 // refuse writes a refusal, with the CORS header that lets a browser player read it.
@@ -132,7 +145,7 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // serve passes an admitted request to the handler.
-func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules httprule.Editor) {
+func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules httprule.Editor, rec *outcome.Record) {
 	v := rules.Viewer
 	raw := upstreamPath(proxy.RawPath(r.URL, path), path, v)
 	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
@@ -143,19 +156,20 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	stripCredentials(r, v.Taken)
 	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
 	isInline := ok && c.betweenRequests
-	ctx, cancel := context.WithCancel(proxy.WithViewer(r.Context(), v))
+	ctx, cancel := context.WithCancel(outcome.WithTrace(proxy.WithViewer(r.Context(), v), rec.Trace))
 	if !isInline { // otherwise a drain finds the connection; see fastPathConn.Close
 		f.track(r, cancel)
 		defer f.untrack(r)
 	}
 	defer cancel()
 	s := &abortableRequest{cancel: cancel, socket: http1Conn(r), w: w}
-	defer s.finish()
 	defer s.closeOnPanic()
 	s.guard = responseGuard{
 		ResponseWriter: w, ctx: ctx, socket: s.socket, isHead: r.Method == http.MethodHead,
-		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy,
+		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy, outcome: rec, lastProgress: rec.Start,
 	}
+	isComplete := false
+	defer func() { s.guard.completeRecord(isComplete, s.finish()) }()
 	w = &s.guard
 	if needsPublicWriter(v) {
 		public := &publicURLResponseWriter{ResponseWriter: w, viewer: v}
@@ -168,7 +182,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 		r = r.WithContext(ctx)
 	}
 	f.cfg.Handler.ServeHTTP(w, r)
-	isComplete := s.guard.finish()
+	isComplete = s.guard.finish()
 	if s.finish() || !isComplete { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
 	}
@@ -214,24 +228,29 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 			return v, err
 		}
 	}
+	v := f.viewerOf(r, path)
+	token := r.Header.Get(peerHeader)
+	delete(r.Header, peerHeader)
+	if r.Method == http.MethodGet { // edges send each other only GET
+		var err error
+		if v.Peer, err = f.isPeer(token, path); err != nil {
+			return v, err
+		}
+	}
+	return v, f.cfg.Gate.Check(r.Context(), v)
+}
+
+func (f *Front) viewerOf(r *http.Request, path string) *proxy.Viewer {
 	v := newHTTPViewer(f.requestAddr(r), r.Method, r.RequestURI, path, r.URL.RawQuery, func(name string) string {
 		return strings.Join(r.Header[name], "; ") // only Cookie may be repeated (RFC 9113 §8.2.3)
 	})
 	v.Host = r.Host
 	v.Otherwise = f.alternateAddr(remoteAddr(r), headerGetter(r))
 	v.Forwarded = f.forwardedURL(remoteAddr(r), headerGetter(r))
-	if v.Secure = r.TLS != nil; v.Secure {
-		v.Certificate = clientCertName(r.TLS)
+	if r.TLS != nil {
+		v.Secure, v.Certificate = true, clientCertName(r.TLS)
 	}
-	token := r.Header.Get(peerHeader)
-	delete(r.Header, peerHeader)
-	if r.Method == http.MethodGet { // edges send each other only GET
-		var err error
-		if v.Peer, err = f.isPeer(token, path); err != nil {
-			return &v, err
-		}
-	}
-	return &v, f.cfg.Gate.Check(r.Context(), &v)
+	return &v
 }
 
 // requestAddr returns the client's address, taking trusted forwarding headers into account.

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/tcp"
 )
 
@@ -221,13 +222,19 @@ func (l *listener) admit(c net.Conn) *conn {
 func (l *listener) checkGate(c net.Conn, remote net.Addr) (*conn, *proxy.Refusal) {
 	leave, err := l.gate.Accept(addrPort(remote).Addr())
 	if err != nil {
-		l.refused.Add(1)
+		l.countRefusal(addrPort(remote), err)
 		return nil, proxy.Refused(err)
 	}
 	l.total.Add(1)
 	l.open.Add(1)
 	below, _ := c.(*net.TCPConn)
 	return &conn{Conn: tcp.Of(c), tcp: below, l: l, remote: remote, release: leave}, nil
+}
+
+func (l *listener) countRefusal(client netip.AddrPort, err error) {
+	l.refused.Add(1)
+	protocol := strings.TrimSuffix(strings.TrimSuffix(l.protocol, "-tcp"), "s") // as in Viewer.Protocol
+	outcome.Of(l.gate).Refuse(&proxy.Viewer{Addr: client, Protocol: protocol}, "", err)
 }
 
 func addrPort(a net.Addr) netip.AddrPort {

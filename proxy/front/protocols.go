@@ -199,7 +199,7 @@ func (f *Front) acceptSession(
 ) (context.Context, func(), error) {
 	release, err := l.gate.Accept(client.Addr().Unmap())
 	if err != nil {
-		l.refused.Add(1)
+		l.countRefusal(client, err)
 		return nil, nil, err
 	}
 	l.total.Add(1)

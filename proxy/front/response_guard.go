@@ -2,11 +2,19 @@ package front
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"io"
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/optional"
+	"weir/proxy/outcome"
+	"weir/proxy/playlist"
 )
 
 // A responseGuard is the ResponseWriter below every handler. It follows the response, so that the front can abort one
@@ -22,6 +30,7 @@ type responseGuard struct {
 	isHTTP10 bool
 
 	cachePolicy cachePolicy
+	outcome     *outcome.Record
 
 	status           int
 	length           int64 // from Content-Length, or -1
@@ -29,7 +38,10 @@ type responseGuard struct {
 	isCloseDelimited bool
 	isFlushed        bool
 	isHijacked       bool
-	hasFailed        bool // a write has failed
+	hijackedAt       int64 // the bytes that the socket had written by then
+	writeErr         error
+	lastProgress     time.Time // the start of the request, or the end of the last write
+	isAbandoned      bool      // the handler has failed because the client had left
 }
 
 // Unwrap is for [http.ResponseController].
@@ -58,13 +70,29 @@ func (w *responseGuard) begin(code int) {
 		return
 	}
 	h := w.Header()
-	w.cachePolicy.apply(code, h)
+	w.finishHeader(code, h)
 	w.status, w.length = code, -1
 	if length := h["Content-Length"]; len(length) > 0 {
 		w.length, _ = strconv.ParseInt(length[0], 10, 64)
 	} else if w.isHTTP10 || h.Get("Transfer-Encoding") == "identity" {
 		w.isCloseDelimited = true
 		w.socket.setResetOnClose(true)
+	}
+}
+
+func (w *responseGuard) finishHeader(code int, h http.Header) {
+	w.outcome.SetResponse(code, h)
+	w.outcome.Trace.SetID(h)
+	w.cachePolicy.apply(code, h)
+	w.isAbandoned = code >= http.StatusInternalServerError && w.outcome.Refusal != nil && w.ctx.Err() != nil
+}
+
+var _ optional.RefusalRecorder[*proxy.Refusal] = (*responseGuard)(nil)
+
+// RecordRefusal implements [optional.RefusalRecorder].
+func (w *responseGuard) RecordRefusal(r *proxy.Refusal) {
+	if w.status == 0 {
+		w.outcome.Refusal = r
 	}
 }
 
@@ -98,8 +126,9 @@ func (w *responseGuard) FlushError() error {
 
 func (w *responseGuard) record(n int64, err error) {
 	w.written += n
-	if err != nil {
-		w.hasFailed = true
+	w.writeErr = cmp.Or(w.writeErr, err)
+	if w.written < w.length {
+		w.lastProgress = time.Now()
 	}
 }
 
@@ -107,7 +136,7 @@ func (w *responseGuard) record(n int64, err error) {
 func (w *responseGuard) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err == nil {
-		w.isHijacked = true
+		w.isHijacked, w.hijackedAt = true, w.socket.written.Load()
 		w.allowClose()
 	}
 	return c, buffered, err
@@ -116,7 +145,7 @@ func (w *responseGuard) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 // finish reports whether the response is complete. It is called when the handler has returned.
 func (w *responseGuard) finish() (isComplete bool) {
 	if w.status == 0 && !w.isHijacked { // net/http will send the header, as for a HEAD request
-		w.cachePolicy.apply(http.StatusOK, w.Header())
+		w.finishHeader(http.StatusOK, w.Header())
 	}
 	if w.isCloseDelimited && w.written > maxHeldBody {
 		w.record(0, http.NewResponseController(w.ResponseWriter).Flush()) // net/http would ignore this error
@@ -143,7 +172,57 @@ func (w *responseGuard) isComplete() bool {
 	case w.ctx.Err() != nil && w.written == 0:
 		return w.status != http.StatusOK
 	}
-	return !w.hasFailed
+	return w.writeErr == nil
+}
+
+// completeRecord records how the response has ended. wasStopped says that the edge has disconnected the client.
+func (w *responseGuard) completeRecord(isComplete, wasStopped bool) {
+	rec := w.outcome
+	rec.Bytes = w.written
+	if w.isHijacked {
+		rec.Bytes += w.socket.written.Load() - w.hijackedAt
+		rec.Status = cmp.Or(w.status, http.StatusSwitchingProtocols)
+	}
+	isUnanswered := w.status == 0 && !w.isHijacked && !isComplete
+	if isUnanswered || w.isAbandoned {
+		rec.Status, rec.Refusal, rec.Reason = outcome.StatusClosed, nil, ""
+	} else if isComplete || rec.Status >= http.StatusBadRequest {
+		return
+	}
+	switch {
+	case wasStopped:
+		rec.Reason = outcome.Closed
+	case w.writeErr != nil && !w.isAbandoned:
+		rec.Reason = reasonOfWriteError(w.writeErr)
+	case w.ctx.Err() == nil && isUnanswered: // the handler has panicked
+		rec.Status, rec.Reason = http.StatusInternalServerError, outcome.Truncated
+	case w.ctx.Err() == nil:
+		rec.Reason = outcome.Truncated
+	case w.hasStalled():
+		rec.Reason = proxy.OriginSlow
+	default:
+		rec.Reason = outcome.Closed
+	}
+}
+
+// hasStalled reports whether a client that has left had long been waiting for an origin. That is normal for a blocking
+// reload, for a long poll, and within a body of unknown length.
+func (w *responseGuard) hasStalled() bool {
+	rec := w.outcome
+	if time.Since(w.lastProgress) < outcome.StallDelay || !rec.Trace.HasUpstream() {
+		return false
+	}
+	if rec.Status != outcome.StatusClosed {
+		return w.length >= 0
+	}
+	switch kind := playlist.Of(rec.Viewer.Path); {
+	case kind.IsManifest():
+		return !strings.Contains(rec.Viewer.Query, "_HLS_msn=")
+	case kind == playlist.Download:
+		return !playlist.MayBeContinuous(rec.Viewer.Path)
+	default:
+		return kind.IsStreamResource() || kind == playlist.Numbered
+	}
 }
 
 // allowClose undoes what begin has done to the socket.

@@ -89,6 +89,7 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 		if err == nil {
 			return proxy.NewRTSPConn(rc, first, v, c.TCP(), c.Sent)
 		}
+		f.outcomes.Refuse(v, first.Method, err)
 		refusal := proxy.Refused(err)
 		if f.writeResponse(rc, refusal.Response(first)) != nil || !isRetryable(refusal.Reason) {
 			return nil
@@ -135,7 +136,7 @@ func withoutQuotedInput(err error) string {
 	return strings.TrimSpace(text)
 }
 
-// checkRTSP identifies the viewer of req and checks it with admission control.
+// checkRTSP identifies the viewer of req and checks it with admission control. It also returns a refused viewer.
 func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*proxy.Viewer, error) {
 	remote := addrPort(c.RemoteAddr())
 	viewer := proxy.Viewer{Addr: remote, Protocol: "rtsp", Secure: c.l.tls != nil}
@@ -145,10 +146,10 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 		if u, parseErr := req.Target(); parseErr != nil || !isLegacyEncoding(u.Path) {
 			f.cfg.Gate.Offend(remote.Addr(), proxy.BadRequest)
 		}
-		return nil, err
+		return &viewer, err
 	}
 	if v.Peer, err = f.isPeer(req.Header.Get(peerHeader), v.Path); err != nil {
-		return nil, err
+		return v, err
 	}
 	v.Publish = f.cfg.CanPublish && req.Method == "ANNOUNCE"
 	return v, f.cfg.Gate.Check(ctx, v)

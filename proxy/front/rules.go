@@ -6,6 +6,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/optional"
+	"weir/proxy/outcome"
 )
 
 // Change applies -rule from a validated flag set.
@@ -14,14 +16,22 @@ func (f *Front) Change(fs *flag.FlagSet) { f.rules.Store(httprule.Of(fs)) }
 // A refusalWriter applies the rules to a response that the front writes itself, with one call of WriteHeader.
 type refusalWriter struct {
 	http.ResponseWriter
-	rules httprule.Editor
+	rules   httprule.Editor
+	outcome *outcome.Record
 }
+
+var _ optional.RefusalRecorder[*proxy.Refusal] = refusalWriter{}
+
+// RecordRefusal implements [optional.RefusalRecorder].
+func (w refusalWriter) RecordRefusal(r *proxy.Refusal) { w.outcome.Refusal = r }
 
 // WriteHeader implements [http.ResponseWriter].
 func (w refusalWriter) WriteHeader(code int) {
 	if code == http.StatusMethodNotAllowed && !w.rules.Rules.Allows(http.MethodPost) {
 		w.Header().Set("Allow", httprule.ReadMethods)
 	}
+	w.outcome.Status = code
+	w.outcome.Trace.SetID(w.Header())
 	w.rules.Edit(code, w.Header())
 	w.ResponseWriter.WriteHeader(code)
 }

@@ -4,14 +4,20 @@
 // The package is internal to Weir, and may change in any release.
 package optional
 
-import "context"
+import (
+	"context"
+	"net/http"
+)
 
-// Methods of a proxy.Ticket.
+// A DeliveryCounter is a proxy.Ticket that counts responses by D, which is proxy.Delivery.
+type DeliveryCounter[D any] interface{ CountDelivery(D) }
+
+// Methods of an http.ResponseWriter.
 type (
-	// A DeliveryCounter counts responses by D, which is proxy.Delivery.
-	DeliveryCounter[D any] interface{ CountDelivery(D) }
-	// A RefusalRecorder records that an origin has refused an admitted session.
-	RefusalRecorder interface{ Refused(error) }
+	// A RefusalRecorder is given the *proxy.Refusal R whose response is about to be written.
+	RefusalRecorder[R any] interface{ RecordRefusal(R) }
+	// An Unwrapper wraps another writer, as http.ResponseController expects.
+	Unwrapper interface{ Unwrap() http.ResponseWriter }
 )
 
 // Methods of a proxy.Viewer's Grant.

@@ -1,6 +1,7 @@
 package rtsp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -12,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/wire"
 )
 
@@ -35,6 +37,7 @@ type Conn struct {
 	in        Reader
 	first     *wire.Request // the request that package front has read, until it is handled
 	viewer    *proxy.Viewer // result of the last admission check, for the current path
+	denied    *proxy.Viewer // has just failed such a check, until that is recorded
 	failures  int           // requests that failed with 400, 401 or 403
 	lastSetup *Session      // session of the last successful SETUP, until its TEARDOWN
 
@@ -160,6 +163,8 @@ func (c *Conn) handleRequest(ctx context.Context, req *wire.Request) error {
 // refuse sends an error response. It returns errTooManyFailures if the connection should be closed.
 func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.server.Refused(r.Reason)
+	outcome.Of(c.server.Gate).Refuse(cmp.Or(c.denied, c.viewer), req.Method, r)
+	c.denied = nil
 	c.debug("request refused", zap.String("method", req.Method), zap.Error(r))
 	res := r.Response(req)
 	if r.Reason == proxy.UnknownFeature {

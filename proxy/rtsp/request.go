@@ -132,6 +132,7 @@ func (c *Conn) findStream(ctx context.Context, req *wire.Request) (Stream, error
 	}
 	if v.Path != c.viewer.Path || c.hasNewQuery(v) {
 		if err := c.server.Gate.Check(ctx, v); err != nil {
+			c.denied = v
 			return nil, err
 		}
 		c.viewer = v

@@ -25,6 +25,7 @@ import (
 	v4 "github.com/aws/smithy-go/aws-http-auth/v4"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 )
 
@@ -72,6 +73,7 @@ var signer = sigv4.New(func(o *v4.SignerOptions) {
 var readHeaders = []string{
 	"Range", "If-Range", "If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since",
 	"Accept-Encoding", "Cache-Control", "Origin", "User-Agent", "Via",
+	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader,
 }
 
 // Sign returns a signed request for the object that req reads, with the operator's extra headers. It has neither the

@@ -6,16 +6,18 @@ import (
 	"strings"
 
 	"weir/cache/rules"
+	"weir/proxy/outcome"
 )
 
 // strippedHeaders are never forwarded by default in a fill. They are not part of the cache key, and some origins take
-// the path, host, method or client address from them, which would allow cache poisoning. The cache sets preconditions
-// and ranges itself.
+// the path, host, method or client address from them, which would allow cache poisoning. The cache sets preconditions,
+// ranges and the headers of tracing itself.
 var strippedHeaders = []string{
 	"Range", "If-Range", "If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since",
 	"Cache-Control", "Pragma", "Forwarded", "Referer", "Dnt", "Sec-Gpc", "Priority",
 	"Upgrade-Insecure-Requests", "Expect", "Te", "Base-Url", "Client-Ip", "True-Client-Ip", "Front-End-Https",
 	"X-Host", "X-Real-Ip", "X-Client-Ip", "X-Cluster-Client-Ip", "X-Method-Override", "X-Scheme", "X-Url-Scheme",
+	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader,
 }
 
 // strippedPrefixes are name prefixes of further stripped headers.
@@ -96,7 +98,7 @@ const maxExtraHeaders = 16
 // irrelevantHeaders are set by players, transports and load balancers, and do not affect an origin's response.
 var irrelevantHeaders = []string{"Accept-Encoding", "Connection", "Keep-Alive", "Content-Length", "Content-Type",
 	"Icy-Metadata", "X-Playback-Session-Id",
-	"X-Request-Id", "Traceparent", "Tracestate", "X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context", "Cdn-Loop",
+	"X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context", "Cdn-Loop",
 	"X-Requested-With",
 	"Transferfeatures.dlna.org", "Getcontentfeatures.dlna.org", "Transfermode.dlna.org"}
 

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/udp"
 )
 
@@ -22,8 +23,8 @@ const (
 )
 
 var (
-	errClientAllowance = errors.New("the client is opening too many streams at once")
-	errNodeAllowance   = errors.New("too many streams are being opened at once")
+	errClientAllowance = outcome.GuessError("the client is opening too many streams at once")
+	errNodeAllowance   = outcome.GuessError("too many streams are being opened at once")
 )
 
 // preAdmissionLimits bound the work that clients can cause before they hold a viewer slot. Each kind of work has its

@@ -74,6 +74,7 @@ type Feed struct {
 	since        time.Time     // of the last change of state
 	stateChanged chan struct{} // closed and replaced when the state changes
 	origin       Origin
+	lastOrigin   Origin // keeps its name when the source is lost
 	claim        claim
 	isConfigured bool // the path was a configured source at the last connect
 	pulls        int
@@ -181,6 +182,7 @@ func (f *Feed) MarkUp(from Origin) {
 	f.mu.Lock()
 	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample}
 	f.pulls++
+	f.lastOrigin = from
 	f.setState(Up, from)
 	f.mu.Unlock()
 	if f.isOpening() {

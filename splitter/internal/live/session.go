@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -9,6 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
+	"weir/proxy/stream"
 )
 
 // A ViewerSession is an admitted viewer of a protocol with a listener of its own, which watches one feed per
@@ -19,6 +22,7 @@ type ViewerSession struct {
 
 	viewer *proxy.Viewer
 	ticket proxy.Ticket
+	trace  *outcome.Trace
 }
 
 // Join authorizes v, opens the feed that it requests, takes a viewer slot and subscribes. ctx must carry the
@@ -61,21 +65,46 @@ func (f *Feed) Admit(ctx context.Context, gate proxy.Admitter, v *proxy.Viewer) 
 		return nil, err
 	}
 	s := &ViewerSession{Feed: f, Meter: f.Counters.NewMeter(ticket), viewer: v, ticket: ticket}
+	s.trace = cmp.Or(outcome.TraceOfSession(ticket), outcome.TraceOf(ctx))
 	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
 		err = f.Subscribe(s)
 	}
 	if err != nil {
+		outcome.DiscardSession(ticket)
 		ticket.Close()
 		return nil, err
 	}
 	return s, nil
 }
 
+// MarkRefused notes before Leave that the viewer gets a refusal in place of media.
+func (s *ViewerSession) MarkRefused() { outcome.DiscardSession(s.ticket) }
+
+// TraceExit adds the feed's origin to the record of a viewer that leaves, and why it leaves unless that is its own
+// choice or the end of the broadcast.
+func (f *Feed) TraceExit(t *outcome.Trace, isSlow bool) {
+	f.mu.Lock()
+	from := f.lastOrigin
+	f.mu.Unlock()
+	t.SetSupplier(from.Name, from.IsPeer)
+	if isSlow {
+		t.Interrupt(outcome.SlowClient)
+		return
+	}
+	switch f.Progress.Status().Reason {
+	case stream.Unreachable, stream.NoMedia, stream.AuthFailed:
+		t.Interrupt(outcome.Truncated)
+	default:
+	}
+}
+
 // Leave unsubscribes the viewer and frees its slot. cause is why the session has ended, and may be nil.
 func (s *ViewerSession) Leave(cause error) {
 	s.Feed.Unsubscribe(s)
+	isSlow := errors.Is(cause, os.ErrDeadlineExceeded)
+	s.Feed.TraceExit(s.trace, isSlow)
 	s.ticket.Close()
-	if errors.Is(cause, os.ErrDeadlineExceeded) {
+	if isSlow {
 		s.Feed.reg.Metrics.Slow.Inc()
 	}
 	s.Feed.Log.Debug("viewer left", zap.Uint64("bytes", s.Meter.Bytes()), zap.Uint64("jumps", s.Meter.Jumps()),

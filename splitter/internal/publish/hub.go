@@ -24,6 +24,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -36,7 +37,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
-	"weir/proxy/optional"
+	"weir/proxy/outcome"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
@@ -131,9 +132,7 @@ func (h *Hub) Admit(ctx context.Context, v *proxy.Viewer) (*Publisher, error) {
 		err = p.forwarder.open(p.ctx)
 	}
 	if err != nil {
-		if logged, ok := p.ticket.(optional.RefusalRecorder); ok {
-			logged.Refused(err)
-		}
+		outcome.DiscardSession(p.ticket)
 		p.Close()
 		return nil, h.refuse(v, err)
 	}
@@ -175,6 +174,9 @@ func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 	r.Detail = cmp.Or(r.Detail, r.Reason.Description())
 	h.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	h.NoteRefusal(v, err)
+	if v.Method != http.MethodPost { // WHIP's refusal is recorded with its HTTP response
+		outcome.Of(h.cfg.Gate).Refuse(v, "PUBLISH", err)
+	}
 	return &r
 }
 

@@ -13,6 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/outcome"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
@@ -100,7 +101,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		if !s.link.RTSP() && errors.Is(err, context.DeadlineExceeded) { // connected or listening, but in vain
 			err = fmt.Errorf("%w: %w", live.ErrNoMedia, err)
 		}
-		return toRefusal(fmt.Errorf("describe at %s: %w", s.link.Origin, err))
+		return toRefusal(fmt.Errorf("describe at %s: %w", s.link.Origin, outcome.AtOrigin(s.link.Origin, err)))
 	}
 	s.source = source
 	if p.isCheck {

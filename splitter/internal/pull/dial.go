@@ -13,7 +13,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/login"
+	"weir/proxy/outcome"
 	"weir/proxy/rtspclient"
+	"weir/proxy/search"
 	"weir/splitter/internal/live"
 )
 
@@ -221,7 +223,9 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	}
 	bounded, cancel := context.WithTimeout(ctx, s.sup.describeTimeout(s))
 	defer cancel()
+	began := time.Now()
 	err = s.forViewers(s.describe(bounded))
+	outcome.CountAnswer(ctx, s.link, s.answerOf(err), began)
 	if err == nil {
 		endLogin(true)
 		return nil
@@ -236,6 +240,18 @@ func (s *upstreamSession) open(ctx context.Context) error {
 		s.link.Fail(err)
 	}
 	return err
+}
+
+// answerOf is live.AnswerOf for the figures of an origin, in which a stream that is off the air is no failure.
+func (s *upstreamSession) answerOf(err error) search.Answer {
+	isSilent := s.isRTMPOrigin() && errors.Is(err, live.ErrNoMedia)
+	switch {
+	case errors.Is(err, live.ErrVOD):
+		return live.AnswerOf(nil)
+	case isSilent:
+		return search.Answer{Verdict: search.Lacks}
+	}
+	return live.AnswerOf(err)
 }
 
 // keyframeMargin lets the default timeout outlast x264's default GOP, for RTMP servers without a GOP cache.

@@ -4,8 +4,10 @@ import (
 	"context"
 	"net/url"
 	"strings"
+	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtspclient"
 	"weir/proxy/search"
 	"weir/splitter/internal/live"
@@ -67,6 +69,8 @@ func (l *Library) describeAt(ctx context.Context, w proxy.DialRequest, o rtspcli
 		return d
 	}
 	o.URL = d.link.URL.String()
+	began := time.Now()
 	d.client, d.err = rtspclient.Describe(ctx, o)
+	outcome.CountAnswer(ctx, d.link, live.AnswerOf(d.err), began)
 	return d
 }

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 )
@@ -73,12 +74,14 @@ func ServeContinuous[P startablePackager[F], F any](
 		refuse(err)
 		return
 	}
-	s.recordExit(f, v.meter, play(v.meter, packager, first))
+	s.recordExit(r.Context(), f, v.meter, play(v.meter, packager, first))
 }
 
 // recordExit logs that a viewer has left, and counts it if it was too slow.
-func (s *Router) recordExit(f *live.Feed, meter *live.ViewerTrafficMeter, err error) {
-	if errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded) {
+func (s *Router) recordExit(ctx context.Context, f *live.Feed, meter *live.ViewerTrafficMeter, err error) {
+	isSlow := errors.Is(err, os.ErrDeadlineExceeded) || errors.Is(err, context.DeadlineExceeded)
+	f.TraceExit(outcome.TraceOf(ctx), isSlow)
+	if isSlow {
 		s.cfg.Feeds.Metrics.Slow.Inc()
 	}
 	s.cfg.Log.Debug("viewer left", zap.String("path", f.StreamKey.Path), zap.Uint64("bytes", meter.Bytes()),

@@ -35,6 +35,7 @@ import (
 	"weir/proxy/cluster"
 	"weir/proxy/event"
 	"weir/proxy/front"
+	"weir/proxy/outcome"
 	"weir/proxy/udp"
 	"weir/splitter"
 )
@@ -51,6 +52,7 @@ type Node struct {
 	Front                     *front.Front
 	admission                 *admission.Gate
 	splitter                  *splitter.Splitter // nil if it is not in -mode
+	outcomes                  *outcome.Recorder
 	alerts                    alert.Registry
 	store                     *state.Store
 	isRestored                bool              // restoreState has read the files, which may now be replaced
@@ -92,8 +94,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
-	wrap, err := n.addAdmission(c, &env)
-	if err != nil {
+	if err := n.addAdmission(c, &env); err != nil {
 		return nil, c.locate(err)
 	}
 	balancer, library, err := n.addOrigins(c)
@@ -110,7 +111,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	library.ReadThrough(handler)
-	if err := n.addFront(c, wrap(handler), env.Gate, balancer); err != nil {
+	if err := n.addFront(c, n.admission.Wrap(handler), env.Gate, balancer); err != nil {
 		return nil, err
 	}
 	if err := n.addAdmin(c, balancer, library, level); err != nil {
@@ -125,25 +126,26 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	return n, nil
 }
 
-// addAdmission builds admission control and the access log, and sets env.Gate. wrap puts both in front of a handler.
-func (n *Node) addAdmission(c *Config, env *proxy.Env) (wrap func(proxy.Handler) proxy.Handler, err error) {
+// addAdmission builds admission control and the recorder of outcomes, and adds both to env.
+func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
 	})
 	if err != nil {
-		return nil, err
+		return err
 	}
 	if c.canPublish() && !n.admission.HasCredentials() {
 		n.log.Warn("anyone who can reach this node may publish; require credentials with -admission.users, " +
 			"-admission.keys, -admission.jwt or -admission.hook")
 	}
-	if env.Gate, wrap, err = n.addAccessLog(c, n.admission); err != nil {
-		return nil, err
+	if err := n.addOutcomes(c); err != nil {
+		return err
 	}
+	env.Gate, env.Next = n.outcomes.Gate(n.admission), n.outcomes.NotFound()
 	n.Parts = append(n.Parts,
 		admin.NamedPart{Name: "admission", Part: admissionPart{n.admission, n.syncBans, n.older, n.changes}})
-	return wrap, nil
+	return nil
 }
 
 // addOrigins builds the origin balancer and the VOD library on top of it. In a cluster, it adds origin discovery and
@@ -207,9 +209,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 
 // addEvents names the node in its events, and adds the webhooks.
 func (n *Node) addEvents(c *Config, events *event.Log) {
-	if events.Node, _ = os.Hostname(); n.Peers != nil {
-		events.Node = n.Peers.Name()
-	}
+	events.Node = n.name()
 	webhooks := webhook.New(*c.webhooks, events, n.Metrics, n.log)
 	if len(c.webhooks.URLs) > 0 {
 		n.Parts = append(n.Parts, admin.NamedPart{Name: "webhooks", Part: webhooks})
@@ -384,20 +384,29 @@ func (n *Node) loadState(ctx context.Context) error {
 	return nil
 }
 
-// addAccessLog wraps admission and the handler chain in the access log, if one is configured. The log starts before the
-// parts that serve viewers and so stops after them, which lets it record the last viewers.
-func (n *Node) addAccessLog(
-	c *Config, gate *admission.Gate,
-) (admitter proxy.Admitter, wrap func(proxy.Handler) proxy.Handler, err error) {
-	if c.access.File == "" {
-		return gate, gate.Wrap, nil
+// addOutcomes builds the recorder of how requests end, and the access log if one is configured. The log starts before
+// the parts that serve viewers and so stops after them, which lets it record the last viewers.
+func (n *Node) addOutcomes(c *Config) error {
+	cfg := outcome.Config{Edge: n.name(), Metrics: n.Metrics, StreamOf: n.admission.StreamOf}
+	if c.access.File != "" {
+		l, err := access.New(*c.access, os.Stdout, n.log)
+		if err != nil {
+			return err
+		}
+		n.Parts = append(n.Parts, admin.NamedPart{Name: "access-log", Part: l})
+		cfg.Log = l.Add
 	}
-	l, err := access.New(*c.access, os.Stdout, n.log)
-	if err != nil {
-		return nil, nil, err
+	n.outcomes = outcome.New(cfg)
+	return nil
+}
+
+// name returns the edge's name in its cluster, or else that of its host.
+func (n *Node) name() string {
+	if n.Peers != nil {
+		return n.Peers.Name()
 	}
-	n.Parts = append(n.Parts, admin.NamedPart{Name: "access-log", Part: l})
-	return l.Gate(gate), func(h proxy.Handler) proxy.Handler { return l.Wrap(gate.Wrap(h)) }, nil
+	name, _ := os.Hostname()
+	return name
 }
 
 // describe returns log fields for the version, every listener that is enabled, and the place of the state.

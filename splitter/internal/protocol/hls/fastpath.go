@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/splitter/hls"
 	"weir/splitter/internal/web"
 )
@@ -77,7 +78,7 @@ func (r *fastResponse) wait(ctx context.Context) {
 	a, err := r.find(ctx)
 	if err != nil {
 		r.ticket.Failed()
-		r.Header, r.Body = encodeRefusal(func(w http.ResponseWriter) { r.server.refuse(w, r.out.feed, err) })
+		encodeRefusal(&r.FastResponse, func(w http.ResponseWriter) { r.server.refuse(w, r.out.feed, err) })
 	} else {
 		e := r.out.gzip.encode(a, r.name, r.acceptEncoding)
 		r.Header, r.Body = appendHeader(r.Header, &e), e.Pieces
@@ -105,7 +106,7 @@ func (r *fastResponse) done(n int64) {
 	r.ticket.Sent(int(n))
 	r.ticket.Close()
 	r.out.players.done(r.player)
-	r.Header, r.Body, r.fastRequest = r.Header[:0], nil, fastRequest{}
+	r.Header, r.Body, r.Refusal, r.fastRequest = r.Header[:0], nil, nil, fastRequest{}
 	fastResponses.Put(r)
 }
 
@@ -151,8 +152,8 @@ func httpDate(now time.Time) string {
 	return d.text
 }
 
-// encodeRefusal returns the HTTP/1.1 response that refuse writes.
-func encodeRefusal(refuse func(http.ResponseWriter)) (head []byte, body net.Buffers) {
+// encodeRefusal stores the HTTP/1.1 response that refuse writes in to.
+func encodeRefusal(to *proxy.FastResponse, refuse func(http.ResponseWriter)) {
 	rec := &responseRecorder{header: http.Header{}}
 	refuse(rec)
 	rec.header.Set("Content-Length", strconv.Itoa(rec.body.Len()))
@@ -161,16 +162,20 @@ func encodeRefusal(refuse func(http.ResponseWriter)) (head []byte, body net.Buff
 	b.WriteString("HTTP/1.1 " + strconv.Itoa(rec.code) + " " + http.StatusText(rec.code) + "\r\n")
 	rec.header.Write(&b) //nolint:errcheck // a bytes.Buffer never fails
 	b.WriteString("\r\n")
-	return b.Bytes(), net.Buffers{rec.body.Bytes()}
+	to.Header, to.Body, to.Refusal = b.Bytes(), net.Buffers{rec.body.Bytes()}, rec.refusal
 }
 
 // A responseRecorder is an http.ResponseWriter that buffers the response.
 type responseRecorder struct {
-	header http.Header
-	code   int
-	body   bytes.Buffer
+	header  http.Header
+	code    int
+	body    bytes.Buffer
+	refusal *proxy.Refusal
 }
 
-func (s *responseRecorder) Header() http.Header         { return s.header }
-func (s *responseRecorder) WriteHeader(code int)        { s.code = code }
-func (s *responseRecorder) Write(b []byte) (int, error) { return s.body.Write(b) }
+var _ optional.RefusalRecorder[*proxy.Refusal] = (*responseRecorder)(nil)
+
+func (s *responseRecorder) RecordRefusal(r *proxy.Refusal) { s.refusal = r }
+func (s *responseRecorder) Header() http.Header            { return s.header }
+func (s *responseRecorder) WriteHeader(code int)           { s.code = code }
+func (s *responseRecorder) Write(b []byte) (int, error)    { return s.body.Write(b) }

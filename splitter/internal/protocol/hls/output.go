@@ -3,6 +3,7 @@ package hls
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/url"
 	"sync"
@@ -93,7 +94,9 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 		return p, nil
 	}
 	if o.players.count() >= maxPlayers {
-		return nil, &proxy.Refusal{Reason: proxy.Full, RetryAfter: playerTimeout}
+		return nil, &proxy.Refusal{
+			Reason: proxy.Full, RetryAfter: playerTimeout, Err: fmt.Errorf("%d HLS players of one stream", maxPlayers),
+		}
 	}
 	p := &player{viewer: v, isPeer: v.Peer, meter: o.feed.Counters.NewMeter(nil)}
 	if err := o.feed.Subscribe(p); err != nil {

@@ -107,7 +107,7 @@ func (s *pastServer) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.F
 	h.Wait = func(ctx context.Context) {
 		if a, err := s.respond(ctx, route, query, acceptEncoding); err != nil {
 			ticket.Failed()
-			h.Header, h.Body = encodeRefusal(func(w http.ResponseWriter) { s.refuse(w, err) })
+			encodeRefusal(h, func(w http.ResponseWriter) { s.refuse(w, err) })
 		} else {
 			h.Header, h.Body = appendHeader(nil, &a), a.Pieces
 		}

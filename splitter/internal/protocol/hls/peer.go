@@ -18,6 +18,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/outcome"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
@@ -111,7 +112,7 @@ func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query u
 			desc.Set(directive, v)
 		}
 	}
-	p := pp.request(name, desc.Encode())
+	p := pp.request(name, desc.Encode(), outcome.TraceOf(ctx))
 	select {
 	case <-p.done:
 		return p.res, p.err
@@ -121,7 +122,7 @@ func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query u
 }
 
 // request returns the pending or cached response for a file, and starts a fetch if there is none.
-func (pp *peerSegmentProvider) request(name, query string) *peerResponse {
+func (pp *peerSegmentProvider) request(name, query string, trace *outcome.Trace) *peerResponse {
 	pp.mu.Lock()
 	defer pp.mu.Unlock()
 	now, key := time.Now(), name+"?"+query
@@ -138,7 +139,7 @@ func (pp *peerSegmentProvider) request(name, query string) *peerResponse {
 		return p
 	}
 	pp.responses[key] = p
-	pp.requests.Go(func() { pp.fetch(p, name, query) })
+	pp.requests.Go(func() { pp.fetch(outcome.WithTrace(pp.ctx, trace), p, name, query) })
 	return p
 }
 
@@ -169,19 +170,19 @@ func (p *peerResponse) size() int {
 }
 
 // fetch requests a file from the peer edge, and stores the response or the error in p.
-func (pp *peerSegmentProvider) fetch(p *peerResponse, name, query string) {
+func (pp *peerSegmentProvider) fetch(ctx context.Context, p *peerResponse, name, query string) {
 	defer close(p.done)
 	defer proxy.Recover(pp.log, proxy.ScopePackager, nil) // p.err is still errPeerUnavailable
-	p.res, p.err = pp.get(name, query)
+	p.res, p.err = pp.get(ctx, name, query)
 	p.expires = time.Now().Add(playlistTTL)
 	if p.err == nil && p.res.Keeps > 0 {
 		p.expires = time.Now().Add(p.res.Keeps)
 	}
 }
 
-func (pp *peerSegmentProvider) get(name, query string) (*hls.Response, error) {
+func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hls.Response, error) {
 	query = strings.Trim(pp.feed.Query+"&"+query, "&")
-	req := newPeerRequest(pp.ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
+	req := newPeerRequest(ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
 	if !pp.cutoff.IsZero() {
 		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
 	}

@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
@@ -35,8 +36,12 @@ func (s *Server) play(ctx context.Context, d *dialog) error {
 		d.serveWhilePlaying()
 	})
 	p.to = netio.NewStreamConn(d.Conn, s.cfg.WriteTimeout)
-	err = s.join(ctx, p, s.resolveInstance(v))
-	if err != nil && p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
+	v = s.resolveInstance(v)
+	if err = s.join(ctx, p, v); err == nil {
+		return errDone
+	}
+	outcome.Of(s.cfg.Gate).Refuse(v, v.Method, err)
+	if p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
 		proxy.Sleep(ctx, s.cfg.WriteTimeout) // as in refuse
 	}
 	return errDone
@@ -53,6 +58,7 @@ func (s *Server) join(ctx context.Context, p *player, v *proxy.Viewer) error {
 	stream, _ := remux.FLV.In(session.Feed, v.Query) // RTMP has no place for the warning
 	out, first, err := remux.Open(ctx, stream, (*flv.Packager).Start)
 	if err != nil {
+		session.MarkRefused()
 		return err
 	}
 	defer out.Leave()

@@ -9,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
@@ -189,6 +190,7 @@ func (s *liveSession) End(reason string) {
 	if s.releaseTracks != nil {
 		s.releaseTracks()
 	}
+	s.feed.TraceExit(outcome.TraceOfSession(s.ticket), s.wasSlow.Load())
 	s.ticket.Close()
 	if s.wasSlow.Load() {
 		reason = "too slow"

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
@@ -111,11 +112,13 @@ func (r streamResolver) join(ctx context.Context, of *rtsp.Session, t rtsp.Track
 		err = ticket.Declare(proxy.BitRate(f.SDP.BitRate()))
 	}
 	if err != nil {
+		outcome.DiscardSession(ticket)
 		ticket.Close()
 		return nil, err
 	}
 	if err := f.Subscribe(s); err != nil {
 		f.group.leave(s)
+		outcome.DiscardSession(ticket)
 		ticket.Close()
 		return nil, err
 	}

@@ -10,6 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtp"
 	"weir/proxy/rtsp"
 	"weir/proxy/wire"
@@ -68,6 +69,7 @@ func (f *vodStream) setUp(ctx context.Context, of *rtsp.Session, t rtsp.Track) e
 			return err
 		}
 		if err := ticket.Declare(proxy.BitRate(f.Session.BitRate())); err != nil {
+			outcome.DiscardSession(ticket)
 			ticket.Close()
 			return err
 		}

@@ -15,6 +15,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
@@ -101,14 +102,30 @@ func (s *Server) refuse(r *srtconn.Request, v *proxy.Viewer, err error) {
 	fields := []zap.Field{zap.Stringer("address", r.Addr()), zap.Int("code", int(rejectionFor(err))), zap.Error(err)}
 	if v != nil {
 		fields = append(fields, zap.String("method", v.Method), zap.String("folder", path.Dir(v.Path)))
+		s.recordRefusal(v, err)
 	}
 	s.cfg.Log.Info("SRT caller refused", fields...)
 	r.Reject(rejectionFor(err))
 }
 
+func (s *Server) recordRefusal(v *proxy.Viewer, err error) {
+	switch reason := proxy.Refused(err).Reason; {
+	case isHandshakeError(err): // a wrong or missing passphrase
+		v, err = outcome.WithoutKey(v), &proxy.Refusal{Reason: proxy.Unauthorized}
+	case reason == proxy.NotFound, reason == proxy.NoOrigin:
+		v = outcome.WithoutKey(v)
+	}
+	outcome.Of(s.cfg.Gate).Refuse(v, v.Method, err)
+}
+
+// isHandshakeError reports whether err rejects the caller's own handshake, and not that of a source.
+func isHandshakeError(err error) bool {
+	return errors.As(err, new(srtconn.Rejection)) && !errors.As(err, new(*proxy.Refusal))
+}
+
 // rejectionFor returns the code of an error in libsrt's access control guidelines, which have only some of HTTP's.
 func rejectionFor(err error) srtconn.Rejection {
-	if r, ok := errors.AsType[srtconn.Rejection](err); ok && !errors.As(err, new(*proxy.Refusal)) {
+	if r, _ := errors.AsType[srtconn.Rejection](err); isHandshakeError(err) {
 		return r
 	}
 	r := proxy.Refused(err)
@@ -155,6 +172,7 @@ func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) 
 	defer func() { session.Leave(err) }()
 	out, _, err := remux.Open(ctx, remux.TS.Of(session.Feed), (*mpegts.Packager).Start)
 	if err != nil {
+		session.MarkRefused()
 		s.refuse(r, v, err)
 		return
 	}

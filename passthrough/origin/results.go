@@ -1,0 +1,43 @@
+package origin
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"weir/passthrough/internal/consistency"
+	"weir/passthrough/internal/httpclient"
+	"weir/proxy/outcome"
+	"weir/proxy/search"
+)
+
+// meterOf returns the meter of the results of o. It is created on first use, because most listed channels stay idle.
+func (m *metrics) meterOf(o *origin) *outcome.OriginMeter {
+	if o.meter.Load() == nil {
+		isConfigured := !o.Discovered && o.Source == ""
+		o.meter.CompareAndSwap(nil, m.results.NewMeter(o.Name, isConfigured))
+	}
+	return o.meter.Load()
+}
+
+// countResponse counts the response of o to out, or its absence. A failed dial has already been counted.
+func (m *metrics) countResponse(o *origin, out *http.Request, res *http.Response, err error, elapsed time.Duration) {
+	if consistency.IsBlockingReload(out.URL) { // it is slow by design
+		elapsed = 0
+	}
+	switch {
+	case err == nil:
+		m.meterOf(o).Add(search.OfHTTP(res), elapsed)
+	case isDialError(err):
+	case errors.Is(out.Context().Err(), context.Canceled) && !errors.Is(err, httpclient.ErrHedged):
+		m.meterOf(o).AddCanceled(elapsed)
+	default:
+		m.meterOf(o).Add(search.Answer{Verdict: search.Broken}, 0)
+	}
+}
+
+var _ outcome.MeteredConn = (*originConn)(nil)
+
+// Meter implements [outcome.MeteredConn].
+func (c *originConn) Meter() *outcome.OriginMeter { return c.meter }

@@ -1,0 +1,57 @@
+package front
+
+import (
+	"errors"
+	"net/http"
+	"net/netip"
+	"os"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/outcome"
+)
+
+// newRecord starts the record of an HTTP request that v has sent through remote, the other end of the connection.
+func (f *Front) newRecord(v *proxy.Viewer, remote netip.Addr, header func(name string) string) outcome.Record {
+	rec := outcome.Record{
+		Viewer: v, Method: v.Method, Referer: header("Referer"),
+		CMCDSession: header(outcome.CMCDSessionHeader), CMCDStatus: header(outcome.CMCDStatusHeader),
+	}
+	if v.Peer || f.cfg.Forwarded.contains(remote) {
+		rec.ID = outcome.NewID(header(outcome.IDHeader))
+	} else {
+		rec.ID = outcome.NewID("")
+	}
+	return rec
+}
+
+// noteUntrustedProxy reports a request that names a client, but does not come from a trusted proxy.
+func (f *Front) noteUntrustedProxy(remote netip.AddrPort, header func(name string) string) {
+	namesClient := header(xForwardedFor) != "" || header(forwarded) != ""
+	if namesClient && !f.cfg.Forwarded.contains(remote.Addr()) {
+		client := f.addrFromHeader(f.addrHeader(remote, header), remote, header)
+		f.outcomes.NoteUntrustedProxy(remote.Addr(), client.Addr())
+	}
+}
+
+// beginRecord starts the record of a request that is no fast-path hit.
+func (f *Front) beginRecord(r *http.Request, v *proxy.Viewer, start time.Time) *outcome.Record {
+	remote := remoteAddr(r)
+	rec := f.newRecord(v, remote.Addr(), headerGetter(r))
+	rec.Start, rec.Protocol = start, r.Proto
+	if f.outcomes != nil {
+		rec.Trace = outcome.NewTrace(rec.ID, r.Header)
+	}
+	if !v.Peer && !isFromLowerTier(r.Header) { // these have admitted their viewers themselves
+		f.noteUntrustedProxy(remote, headerGetter(r))
+	}
+	return &rec
+}
+
+// reasonOfWriteError returns why a response has ended early on the client's side.
+func reasonOfWriteError(err error) proxy.Reason {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
+		return outcome.SlowClient
+	}
+	return outcome.Closed
+}

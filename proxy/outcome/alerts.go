@@ -1,0 +1,96 @@
+package outcome
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"weir/proxy"
+	"weir/proxy/alert"
+)
+
+// A hint explains a reason to the operator.
+type hint struct{ problem, remedy string }
+
+// failureHints has the reasons with which a valid request fails.
+var failureHints = map[proxy.Reason]hint{
+	OriginStatus:          {"the origin responds with an error", "check its log, and the packager behind it"},
+	Truncated:             {"the media breaks off", "check the origin and the link to it"},
+	proxy.OriginDown:      {"the origin or source is down", "check that it runs, and that the edge can reach it"},
+	proxy.OriginSlow:      {"the origin does not deliver in time", "check its load and the link to it"},
+	proxy.OriginBad:       {"the origin's response is unusable", "check its log, and its last error in weir origins"},
+	proxy.OriginRefused:   {"the origin rejects the edge's login", "correct the credentials in its URL"},
+	proxy.AuthUnavailable: {"the authorization service does not respond", "check -admission.hook or -admission.jwt"},
+	proxy.MediaNotReady:   {"the output cannot start", "check the encoder and its keyframe interval"},
+	proxy.BadMedia:        {"the media is unusable", "check the encoder's settings"},
+	proxy.NeedsSplitter:   {"the source cannot be relayed", "add splitter to -mode"},
+	proxy.Loop:            {"requests return to this edge", "correct the origin that points back to it"},
+}
+
+var missingHint = hint{"the origin has the manifest, but none of its segments", "check the packager and its storage"}
+
+// ViewerAlerts returns an alert for each stream whose viewers fail or are refused at a limit. The edge has one only if
+// no stream explains its count.
+func (r *Recorder) ViewerAlerts() (all []alert.Alert) {
+	findings := r.symptoms.findings()
+	var isExplained [numSymptoms]bool
+	for _, f := range findings {
+		if f.stream != wholeEdge {
+			isExplained[f.symptom] = true
+		}
+	}
+	for _, f := range findings {
+		if f.stream != wholeEdge || !isExplained[f.symptom] {
+			all = append(all, f.alert())
+		}
+	}
+	return all
+}
+
+func (f *finding) alert() alert.Alert {
+	c := f.mainCause()
+	a := alert.Alert{Path: f.stream, Since: f.since, Reason: string(c.reason), NeedsLog: true}
+	if f.symptom == limited {
+		a.Kind = alert.ViewersLimited
+		a.Message = fmt.Sprintf("viewers are refused at a limit: %s; raise the limit, or add capacity",
+			cmp.Or(c.detail, "the origins are full (their max option, or their agents' capacity)"))
+		a.Error = fmt.Sprintf("%d refusals with status %d in the last %v", f.total, c.status, windowDuration)
+		return a
+	}
+	h := failureHints[c.reason]
+	switch {
+	case f.symptom == missing:
+		h = missingHint
+	case c.reason == OriginStatus:
+		h.problem = fmt.Sprintf("the origin responds with status %d", c.status)
+	case c.detail != "":
+		h.problem = c.detail
+	}
+	if c.origin != "" {
+		h.problem += " (" + c.origin + ")"
+	}
+	a.Kind, a.Message = alert.ViewersFailing, fmt.Sprintf("viewers fail: %s; %s", h.problem, h.remedy)
+	a.Error = fmt.Sprintf("%d of %d requests in the last %v; weir tail -failed shows them",
+		f.total, f.total+f.served, windowDuration)
+	return a
+}
+
+// mainCause returns the most frequent cause, with the names of all origins that it has occurred at.
+func (f *finding) mainCause() cause {
+	counts, origins := map[cause]int{}, map[cause][]string{}
+	for c, n := range f.causes {
+		origin := c.origin
+		c.origin = ""
+		counts[c] += n
+		if origin != "" {
+			origins[c] = append(origins[c], origin)
+		}
+	}
+	main := slices.MaxFunc(slices.Collect(maps.Keys(counts)), func(a, b cause) int {
+		return cmp.Or(counts[a]-counts[b], cmp.Compare(a.reason, b.reason), a.status-b.status)
+	})
+	main.origin = strings.Join(slices.Sorted(slices.Values(origins[main])), ", ")
+	return main
+}

@@ -1,0 +1,87 @@
+package outcome
+
+import (
+	"cmp"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/promauto"
+
+	"weir/proxy"
+)
+
+// Config holds the dependencies of a Recorder. All may be zero.
+type Config struct {
+	Edge    string // the name of this edge
+	Metrics prometheus.Registerer
+	// Log gets each record. It must not block, nor keep the record.
+	Log func(*Record)
+	// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
+	StreamOf func(v *proxy.Viewer) (stream string, isPlaying bool)
+}
+
+// A Recorder receives the records of an edge. It is safe for concurrent use, and a nil one discards them.
+type Recorder struct {
+	cfg       Config
+	results   *prometheus.CounterVec
+	served    prometheus.Counter // the series of nearly all requests
+	failures  atomic.Uint64
+	symptoms  symptomMonitor
+	balancers balancerMonitor
+	tail      tail
+}
+
+// New returns a Recorder, which needs no goroutine.
+func New(cfg Config) *Recorder {
+	r := &Recorder{cfg: cfg, symptoms: symptomMonitor{streamOf: cfg.StreamOf, streams: map[string]*watchedStream{}}}
+	r.balancers.clients = map[netip.Addr]map[netip.Addr]time.Time{}
+	r.results = promauto.With(cfg.Metrics).NewCounterVec(prometheus.CounterOpts{
+		Name: "weir_viewer_results_total",
+		Help: "Requests and sessions of viewers by how they ended. status is a class, such as 5xx.",
+	}, []string{"protocol", "status", "result", "reason"})
+	r.served = r.results.WithLabelValues("http", "2xx", string(Served), noReason)
+	return r
+}
+
+const noReason = "none"
+
+// Add takes a finished record, and does not keep it.
+func (r *Recorder) Add(rec *Record) {
+	if r == nil {
+		return
+	}
+	if rec.ID == (RequestID{}) {
+		rec.ID = NewID("")
+	}
+	rec.edge = r.cfg.Edge
+	rec.classify()
+	if isViewer(rec.Viewer) {
+		r.count(rec)
+		r.symptoms.add(rec)
+	}
+	r.tail.add(rec)
+	if r.cfg.Log != nil {
+		r.cfg.Log(rec)
+	}
+}
+
+// isViewer reports whether the results of v count. A peer counts its own viewers, and refused publishers have their own
+// alert.
+func isViewer(v *proxy.Viewer) bool { return !v.Peer && !v.Publish }
+
+func (r *Recorder) count(rec *Record) {
+	protocol, class := rec.Viewer.Protocol, statusClass(rec.Status)
+	if rec.result == Served && protocol == "http" && class == "2xx" {
+		r.served.Inc()
+		return
+	}
+	r.results.WithLabelValues(protocol, class, string(rec.result), cmp.Or(string(rec.Reason), noReason)).Inc()
+	if rec.result.IsFailure() {
+		r.failures.Add(1)
+	}
+}
+
+// Failures returns how many requests and sessions of viewers have failed, or were refused at a limit.
+func (r *Recorder) Failures() uint64 { return r.failures.Load() }

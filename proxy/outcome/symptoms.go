@@ -1,0 +1,263 @@
+package outcome
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/playlist"
+)
+
+const (
+	// minFailures is how many failures in a slidingWindow raise an alert. One player that retries reaches it.
+	minFailures = 3
+	// minFailingShare is their least share of a stream's requests. An alert lasts until the share is below a fifth of
+	// that, so that it does not flap.
+	minFailingShare = 0.1
+	// settleDelay is how long a stream's successes must have been counted before the share means anything.
+	settleDelay = 3 * time.Second
+	// missingDelay is how long all segments of a stream must have been missing. DASH players often request a segment
+	// too early, by up to its duration.
+	missingDelay = 15 * time.Second
+	// minClients is how many clients must reach a limit that one of them could reach alone.
+	minClients = 3
+
+	maxWatched = 500 // streams; the failures of others count only for the edge
+	maxCauses  = 8   // per bucket and symptom
+)
+
+// A symptom is a way in which the viewers of a stream suffer.
+type symptom int
+
+const (
+	failing symptom = iota
+	missing         // the manifest is served, but its segments are not found
+	limited
+	numSymptoms
+)
+
+// A cause is what several failures have in common.
+type cause struct {
+	reason         proxy.Reason
+	status         int
+	origin, detail string
+}
+
+// A failureCount counts the failures with one symptom.
+type failureCount struct {
+	total   int
+	causes  map[cause]int
+	clients []netip.Addr // up to minClients
+}
+
+func (f *failureCount) addCause(c cause, n int) {
+	if f.causes == nil {
+		f.causes = map[cause]int{}
+	}
+	if f.causes[c] > 0 || len(f.causes) < maxCauses {
+		f.causes[c] += n
+	}
+}
+
+func (f *failureCount) addClient(a netip.Addr) {
+	if len(f.clients) < minClients && !slices.Contains(f.clients, a) {
+		f.clients = append(f.clients, a)
+	}
+}
+
+func (f *failureCount) merge(other *failureCount) {
+	f.total += other.total
+	for c, n := range other.causes {
+		f.addCause(c, n)
+	}
+	for _, a := range other.clients {
+		f.addClient(a)
+	}
+}
+
+// A tally counts the results of a stream.
+type tally struct {
+	served, segments int // the latter are among the former
+	failures         [numSymptoms]failureCount
+}
+
+// A watchedStream has recently had a failure.
+type watchedStream struct {
+	since       time.Time
+	lastMissing time.Time
+	window      slidingWindow[tally]
+	raised      [numSymptoms]time.Time // zero without an alert
+}
+
+// wholeEdge is the key of the watchedStream that counts for all streams. It shows failures that are spread too thinly
+// for any one stream, and those of connections.
+const wholeEdge = ""
+
+// A symptomMonitor decides which streams need an alert. It counts a stream's successes only from its first failure on,
+// so that a healthy edge takes no lock for it.
+type symptomMonitor struct {
+	streamOf   func(*proxy.Viewer) (stream string, isPlaying bool)
+	isWatching atomic.Bool // streams is not empty
+
+	mu      sync.Mutex
+	streams map[string]*watchedStream
+}
+
+func (m *symptomMonitor) add(r *Record) {
+	switch {
+	case m.streamOf == nil:
+	case r.result == Served && r.Viewer.Protocol == "http": // a session has counted at its start
+		m.countServed(r.Viewer)
+	case r.result == Failed:
+		m.countFailure(r, failing)
+	case r.result == Limited:
+		m.countFailure(r, limited)
+	case r.Reason == OriginStatus && r.Status == http.StatusNotFound && isSegment(r.Viewer):
+		m.countFailure(r, missing)
+	}
+}
+
+func isSegment(v *proxy.Viewer) bool {
+	kind := playlist.Of(v.Path)
+	return kind == playlist.Segment || kind == playlist.Part || kind == playlist.Numbered
+}
+
+func (m *symptomMonitor) countServed(v *proxy.Viewer) {
+	if !m.isWatching.Load() {
+		return
+	}
+	stream, _ := m.streamOf(v)
+	now := time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if w := m.streams[wholeEdge]; w != nil {
+		w.window.current(now).served++
+	}
+	if w := m.streams[stream]; w != nil {
+		t := w.window.current(now)
+		t.served++
+		if isSegment(v) {
+			t.segments++
+		}
+	}
+}
+
+func (m *symptomMonitor) countFailure(r *Record, s symptom) {
+	keys := make([]string, 0, 2)
+	if s != missing {
+		keys = append(keys, wholeEdge)
+	}
+	if r.Viewer.Path != "" {
+		if stream, isPlaying := m.streamOf(r.Viewer); isPlaying || s != missing {
+			keys = append(keys, stream)
+		}
+	}
+	c, now := cause{r.Reason, r.Status, r.upstream.name, strings.Clone(r.detail())}, time.Now()
+	if r.upstream.isPeer {
+		c.origin = ""
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, key := range keys {
+		w := m.watch(key, now)
+		if w == nil {
+			continue
+		}
+		f := &w.window.current(now).failures[s]
+		f.total++
+		f.addCause(c, 1)
+		f.addClient(r.Viewer.Addr.Addr())
+		if s == missing {
+			w.lastMissing = now
+		}
+	}
+}
+
+// watch returns the entry of a stream, or nil if there is no room for it. m.mu must be held.
+func (m *symptomMonitor) watch(stream string, now time.Time) *watchedStream {
+	hasRoom := len(m.streams) < maxWatched || stream == wholeEdge
+	if m.streams[stream] == nil && hasRoom {
+		m.streams[strings.Clone(stream)] = &watchedStream{since: now}
+		m.isWatching.Store(true)
+	}
+	return m.streams[stream]
+}
+
+// A finding is a symptom that needs an alert.
+type finding struct {
+	stream  string
+	symptom symptom
+	since   time.Time
+	served  int
+	failureCount
+}
+
+// findings returns the current symptoms, and stops watching the streams that no longer have failures.
+func (m *symptomMonitor) findings() (all []finding) {
+	now := time.Now()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for stream, w := range m.streams {
+		sum, failures := w.sum(now), 0
+		for s := range numSymptoms {
+			failures += sum.failures[s].total
+			if !w.has(s, &sum, now) {
+				w.raised[s] = time.Time{}
+				continue
+			}
+			if w.raised[s].IsZero() {
+				w.raised[s] = now
+			}
+			all = append(all, finding{stream, s, w.raised[s], sum.served, sum.failures[s]})
+		}
+		if failures == 0 {
+			delete(m.streams, stream)
+		}
+	}
+	m.isWatching.Store(len(m.streams) > 0)
+	return all
+}
+
+func (w *watchedStream) sum(now time.Time) (sum tally) {
+	for _, t := range w.window.all(now) {
+		sum.served += t.served
+		sum.segments += t.segments
+		for s := range numSymptoms {
+			sum.failures[s].merge(&t.failures[s])
+		}
+	}
+	return sum
+}
+
+// has reports whether the counts of a stream show a symptom.
+func (w *watchedStream) has(s symptom, sum *tally, now time.Time) bool {
+	f := &sum.failures[s]
+	minCount, minShare := minFailures, minFailingShare
+	if !w.raised[s].IsZero() {
+		minCount, minShare = 1, minFailingShare/5
+	}
+	switch {
+	case f.total < minCount:
+		return false
+	case s == missing:
+		return sum.served > 0 && sum.segments == 0 && w.lastMissing.Sub(w.since) >= missingDelay
+	case s == limited:
+		return len(f.clients) >= minClients || f.hasSharedLimit()
+	}
+	return now.Sub(w.since) >= settleDelay && float64(f.total) >= minShare*float64(f.total+sum.served)
+}
+
+// hasSharedLimit reports whether a limit has been reached that is not one client's own.
+func (f *failureCount) hasSharedLimit() bool {
+	for c := range f.causes {
+		if c.reason != proxy.TooMany && c.reason != proxy.TooFast {
+			return true
+		}
+	}
+	return false
+}

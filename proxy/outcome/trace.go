@@ -1,0 +1,200 @@
+package outcome
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/hex"
+	"math/rand/v2"
+	"net/http"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/proxy"
+)
+
+// The headers by which a request is followed across servers. The last two are those of W3C Trace Context.
+const (
+	IDHeader     = "X-Request-Id"
+	ParentHeader = "Traceparent"
+	StateHeader  = "Tracestate"
+)
+
+// Limits of their values, in bytes. Longer ones are not used.
+const (
+	maxID    = 128
+	maxState = 512
+)
+
+// A RequestID identifies a request in the logs of the balancer, the edges and the origin. It is not secret.
+type RequestID struct {
+	given  string
+	random [16]byte // kept as bytes, so that a cache hit allocates no string
+}
+
+// NewID returns the ID that a trusted proxy has given. If that is empty or unfit for a log, it returns a random one.
+func NewID(given string) (id RequestID) {
+	if isID(given) {
+		return RequestID{given: given}
+	}
+	binary.LittleEndian.PutUint64(id.random[:], rand.Uint64())
+	binary.LittleEndian.PutUint64(id.random[8:], rand.Uint64())
+	return id
+}
+
+func isID(s string) bool { return s != "" && len(s) <= maxID && isPlainASCII(s, ` "\<>`) }
+
+// AppendTo appends the ID, which needs no escaping in a header or a JSON string.
+func (id RequestID) AppendTo(b []byte) []byte {
+	if id.given != "" {
+		return append(b, id.given...)
+	}
+	return hex.AppendEncode(b, id.random[:])
+}
+
+func (id RequestID) String() string { return string(id.AppendTo(make([]byte, 0, maxID))) }
+
+// A Trace is the part of a Record that goes upstream with a request, and collects what happens there. A fill may use it
+// after the request has ended. Its methods are safe for concurrent use, and accept nil.
+type Trace struct {
+	id, parent, state []string // header values
+
+	mu          sync.Mutex
+	own         upstream
+	began       time.Time // the first attempt that still awaits a response; zero if there is none
+	leader      *Trace    // whose fill the request has joined since its own last attempt
+	interrupted proxy.Reason
+}
+
+// An upstream is the origin or peer that has supplied a request, or was last asked to.
+type upstream struct {
+	name     string
+	isPeer   bool
+	attempts int
+	wait     time.Duration // for response headers, in total
+}
+
+// NewTrace returns the trace of an HTTP request with the header h.
+func NewTrace(id RequestID, h http.Header) *Trace {
+	t := &Trace{id: []string{id.String()}}
+	if parent := h[ParentHeader]; len(parent) == 1 && isID(parent[0]) {
+		t.parent = []string{strings.Clone(parent[0])}
+		if state := strings.Join(h[StateHeader], ","); state != "" && len(state) <= maxState {
+			t.state = []string{strings.Clone(state)}
+		}
+	}
+	return t
+}
+
+type traceKey struct{}
+
+// WithTrace returns a context that carries t.
+func WithTrace(ctx context.Context, t *Trace) context.Context {
+	if t == nil {
+		return ctx
+	}
+	return context.WithValue(ctx, traceKey{}, t)
+}
+
+// TraceOf returns the trace of the HTTP request that ctx belongs to, or nil.
+func TraceOf(ctx context.Context) *Trace {
+	t, _ := ctx.Value(traceKey{}).(*Trace)
+	return t
+}
+
+// SetID adds the request ID to the header of the response.
+func (t *Trace) SetID(h http.Header) {
+	if t != nil {
+		h[IDHeader] = t.id
+	}
+}
+
+// SetHeaders adds the request ID and the trace context to the header of a request to a peer or an origin.
+func (t *Trace) SetHeaders(h http.Header) {
+	if t == nil {
+		return
+	}
+	h[IDHeader] = t.id
+	if t.parent != nil {
+		h[ParentHeader] = t.parent
+	}
+	if t.state != nil {
+		h[StateHeader] = t.state
+	}
+}
+
+func (t *Trace) locked(f func()) {
+	if t != nil {
+		t.mu.Lock()
+		defer t.mu.Unlock()
+		f()
+	}
+}
+
+// BeginAttempt counts a request to an origin or a peer.
+func (t *Trace) BeginAttempt(name string, isPeer bool) {
+	t.locked(func() {
+		if t.began.IsZero() {
+			t.began = time.Now()
+		}
+		t.own.attempts++
+		t.own.name, t.own.isPeer, t.leader = name, isPeer, nil
+	})
+}
+
+// SetSupplier names the origin or peer whose response has just been chosen, or that delivers a live stream.
+func (t *Trace) SetSupplier(name string, isPeer bool) {
+	t.locked(func() {
+		t.own.name, t.own.isPeer = name, isPeer
+		if !t.began.IsZero() {
+			t.own.wait += time.Since(t.began)
+			t.began = time.Time{}
+		}
+	})
+}
+
+// Join records that the request waits for the fill of another one.
+func (t *Trace) Join(leader *Trace) { t.locked(func() { t.leader = leader }) }
+
+// Interrupt records why a live stream has ended for the client.
+func (t *Trace) Interrupt(reason proxy.Reason) { t.locked(func() { t.interrupted = reason }) }
+
+func (t *Trace) interruption() (reason proxy.Reason) {
+	t.locked(func() { reason = t.interrupted })
+	return reason
+}
+
+// HasUpstream reports whether the request has depended on an origin or a peer.
+func (t *Trace) HasUpstream() bool { return t.upstream().name != "" }
+
+// upstream returns the request's supplier. The attempts of a shared fill count only for its leader.
+func (t *Trace) upstream() upstream {
+	own, leader := t.snapshot()
+	if leader == nil {
+		return own
+	}
+	shared, _ := leader.snapshot()
+	shared.attempts = own.attempts
+	return shared
+}
+
+func (t *Trace) snapshot() (u upstream, leader *Trace) {
+	t.locked(func() {
+		u, leader = t.own, t.leader
+		if !t.began.IsZero() {
+			u.wait += time.Since(t.began)
+		}
+	})
+	return u, leader
+}
+
+// An originError names the origin of an error, for the records of all viewers that a failed pull refuses.
+type originError struct {
+	error
+	origin string
+}
+
+func (e originError) Unwrap() error { return e.error }
+
+// AtOrigin returns err with the name of the origin that has caused it. The text stays the same.
+func AtOrigin(name string, err error) error { return originError{err, name} }
