@@ -9,6 +9,7 @@ import (
 	"compress/gzip"
 	"io"
 	"net/http"
+	"regexp"
 	"strings"
 
 	"weir/proxy/forward"
@@ -121,4 +122,15 @@ func Recognize(peek Peeker) (playlist.Kind, error) {
 			return kind, err
 		}
 	}
+}
+
+// uriQuery matches the query of a URI in a playlist or an MPD.
+var uriQuery = regexp.MustCompile(`\?[^\s"'<>#?]+=[^\s"'<>#]*`)
+
+// Queries returns the queries of up to n URIs in a manifest, or of all if n is negative.
+func Queries(text []byte, n int) (queries []string) {
+	for _, match := range uriQuery.FindAll(text, n) {
+		queries = append(queries, strings.ReplaceAll(string(match[1:]), "&amp;", "&"))
+	}
+	return queries
 }

@@ -5,7 +5,6 @@ import (
 	"html"
 	"net/http"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -14,6 +13,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
@@ -110,9 +110,6 @@ func (r *Request) Secrets(vary []string) []string {
 	return pairs
 }
 
-// uriQuery matches the query of a URI in a playlist or an MPD.
-var uriQuery = regexp.MustCompile(`\?[^\s"'<>#?]+=[^\s"'<>#]*`)
-
 // hasSecret reports whether a manifest contains the value of one of the pairs, however it is escaped.
 func hasSecret(text []byte, pairs []string) bool {
 	return slices.ContainsFunc(pairs, func(pair string) bool {
@@ -134,7 +131,5 @@ func (r *Request) IsPersonal(text []byte, secrets []string) bool {
 	if hasSecret(text, secrets) {
 		return true
 	}
-	return len(r.unkeyedParameters()) > 0 && slices.ContainsFunc(uriQuery.FindAll(text, -1), func(query []byte) bool {
-		return MayHaveCredential(strings.ReplaceAll(string(query[1:]), "&amp;", "&"))
-	})
+	return len(r.unkeyedParameters()) > 0 && slices.ContainsFunc(manifest.Queries(text, -1), MayHaveCredential)
 }

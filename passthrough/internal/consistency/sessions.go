@@ -4,11 +4,11 @@ import (
 	"iter"
 	"net/http"
 	"net/url"
-	"regexp"
 	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
@@ -70,9 +70,6 @@ func (t *Tracker) RecordCreated(req *http.Request, pool string, res Response) {
 	}
 }
 
-// uriQuery matches the query of a URI in a playlist or an MPD.
-var uriQuery = regexp.MustCompile(`\?[^\s"'<>#?]+`)
-
 // RecordSessions remembers the origin of the cookies and parameters that res, the response to a request for a
 // manifest, hands to the viewer. Those that it merely repeats from req do not count. r may be nil.
 func (r *Request) RecordSessions(req *http.Request, res Response) {
@@ -88,8 +85,8 @@ func (r *Request) RecordSessions(req *http.Request, res Response) {
 	if res.Manifest != nil {
 		text = res.Manifest.text
 	}
-	for _, query := range uriQuery.FindAll(text[:min(len(text), maxSessionScan)], maxSessionIDs) {
-		pairs = append(pairs, strings.Split(strings.ReplaceAll(string(query[1:]), "&amp;", "&"), "&")...)
+	for _, query := range manifest.Queries(text[:min(len(text), maxSessionScan)], maxSessionIDs) {
+		pairs = append(pairs, strings.Split(query, "&")...)
 	}
 	_, query, isRedirect := strings.Cut(res.Header.Get("Location"), "?")
 	if isRedirect {
