@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math"
 	"net/http"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -20,6 +19,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
+	"weir/proxy/search"
 )
 
 // livePlaylistTracker tracks the playlists in use and the newest cached version of each live one.
@@ -130,17 +130,16 @@ func (l *livePlaylistTracker) manifestOf(name string) *media.PlaylistSummary {
 	return nil
 }
 
-// numberedName splits a file name at its last number.
-var numberedName = regexp.MustCompile(`^(.*\D)(\d{1,18})(\.\w+)$`)
-
 // isNextSegment reports whether name follows the last segment that a live playlist lists, and so does not exist yet.
 func (l *livePlaylistTracker) isNextSegment(name string) bool {
-	parts := numberedName.FindStringSubmatch(media.TrimQuery(name))
-	if parts == nil || l.streams.Lookup(name) != nil {
+	file := media.TrimQuery(name)
+	before, after := search.CutNumber(file)
+	digits := file[len(before) : len(file)-len(after)]
+	n, err := strconv.ParseInt(digits, 10, 64)
+	if err != nil || l.streams.Lookup(name) != nil {
 		return false
 	}
-	n, _ := strconv.ParseInt(parts[2], 10, 64)
-	of := l.streams.Lookup(fmt.Sprintf("%s%0*d%s", parts[1], len(parts[2]), n-1, parts[3]))
+	of := l.streams.Lookup(fmt.Sprintf("%s%0*d%s", before, len(digits), n-1, after))
 	return of != nil && of.Live()
 }
 

@@ -60,8 +60,8 @@ func (r Resource) withAnyQuery() Resource {
 	return r
 }
 
-// withoutNumber removes the last number from the file name in p: /hls/cam2-17.ts becomes /hls/cam2-.ts.
-func withoutNumber(p string) (before, after string) {
+// CutNumber cuts p around the last number in its file name: /hls/cam2-17.ts becomes "/hls/cam2-" and ".ts".
+func CutNumber(p string) (before, after string) {
 	dir, name := path.Split(p)
 	name = strings.TrimSuffix(name, path.Ext(name))
 	isDigit := func(r rune) bool { return '0' <= r && r <= '9' }
@@ -71,7 +71,7 @@ func withoutNumber(p string) (before, after string) {
 
 // Family returns a name that is the same for the segments of a rendition, which differ only in their number.
 func Family(path string) string {
-	before, after := withoutNumber(path)
+	before, after := CutNumber(path)
 	return before + "#" + after
 }
 
@@ -170,7 +170,7 @@ func NewIndex() *Index {
 // id hashes a resource for the tables. The seed is random, so clients cannot construct collisions.
 func (x *Index) id(r Resource) uint64 {
 	if r.Kind == Segment {
-		r.Path, r.Query = withoutNumber(r.Path)
+		r.Path, r.Query = CutNumber(r.Path)
 	}
 	return maphash.Comparable(x.seed, r)
 }

@@ -37,7 +37,7 @@ func TestWithoutNumber(t *testing.T) {
 		"/hls/cam2-17.ts": "/hls/cam2-.ts", "/2024/7.m4s": "/2024/.m4s", "/1/init.mp4": "/1/init.mp4",
 		"/a/v1_seg12_x.mp4": "/a/v1_seg_x.mp4", "/": "/",
 	} {
-		if before, after := withoutNumber(name); before+after != want {
+		if before, after := CutNumber(name); before+after != want {
 			t.Errorf("%s becomes %s%s, want %s", name, before, after, want)
 		}
 	}
