@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"net/http"
 	"strings"
+	"time"
 )
 
 // Headers lists the common response headers that decide whether, how long and for whom caches keep a response.
@@ -97,3 +98,13 @@ func appendPrivate(b, directives []byte) []byte {
 }
 
 func is(directive []byte, name string) bool { return bytes.EqualFold(directive, []byte(name)) }
+
+// FileAge returns the time since the last change of a response's file, by the origin's own clock.
+func FileAge(h http.Header) (age time.Duration, ok bool) {
+	modified, err1 := http.ParseTime(h.Get("Last-Modified"))
+	date, err2 := http.ParseTime(h.Get("Date"))
+	if err1 != nil || err2 != nil {
+		return 0, false
+	}
+	return max(0, date.Sub(modified)), true
+}

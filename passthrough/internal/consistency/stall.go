@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/passthrough/internal/httpclient"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
@@ -67,22 +68,12 @@ func (h *head) observe(res Response, now time.Time) {
 	if !res.hasPosition() {
 		return
 	}
-	age, hasAge := ageOf(res.Header)
+	age, hasAge := cachecontrol.FileAge(res.Header)
 	isKnown := !h.Since.IsZero()
 	if h.Move(res.Manifest.position, now.Add(-age)) {
 		h.isDated = hasAge || isKnown
 	}
 	h.wasLive = h.wasLive || !h.IsEnded
-}
-
-// ageOf returns the time since the last change of a response's file, by the origin's own clock.
-func ageOf(h http.Header) (age time.Duration, ok bool) {
-	modified, err1 := http.ParseTime(h.Get("Last-Modified"))
-	date, err2 := http.ParseTime(h.Get("Date"))
-	if err1 != nil || err2 != nil {
-		return 0, false
-	}
-	return max(0, date.Sub(modified)), true
 }
 
 // SeeksLiveManifest reports whether res is the manifest of a stalled or slow stream for which other origins should be

@@ -15,6 +15,7 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 	"weir/proxy/tcp"
 )
@@ -50,18 +51,10 @@ func newResumeValidator(req *http.Request, res *http.Response) (resumeValidator,
 	if strings.Contains(p.etag, `"`) || strings.HasPrefix(p.etag, "W/") {
 		return p, strings.HasPrefix(p.etag, `"`)
 	}
-	p.modified = strongDate(res.Header)
-	return p, p.modified != ""
-}
-
-// strongDate returns the Last-Modified header if it is a strong validator, and otherwise "".
-func strongDate(h http.Header) string {
-	modified, err1 := http.ParseTime(h.Get("Last-Modified"))
-	date, err2 := http.ParseTime(h.Get("Date"))
-	if err1 != nil || err2 != nil || date.Sub(modified) < clockSkew {
-		return ""
+	if age, _ := cachecontrol.FileAge(res.Header); age >= clockSkew {
+		p.modified = res.Header.Get("Last-Modified")
 	}
-	return h.Get("Last-Modified")
+	return p, p.modified != ""
 }
 
 // isContinuation reports whether res holds exactly the rest of the original body, starting at offset next.
