@@ -3,7 +3,6 @@ package origin
 import (
 	"errors"
 	"math"
-	"slices"
 	"time"
 
 	"weir/passthrough/internal/httpclient"
@@ -64,7 +63,14 @@ func (rr *retryableRequest) mayRepeat() bool {
 
 // awaited returns the usable origins whose answer is outstanding.
 func (rr *retryableRequest) awaited() []*origin {
-	pending := slices.DeleteFunc(rr.tried(), func(o *origin) bool { return !rr.race.IsPending(o.name) })
+	var pending []*origin
+	rr.mu.Lock()
+	for _, a := range rr.attempts {
+		if rr.race.IsPending(a.o.name) {
+			pending = append(pending, a.o)
+		}
+	}
+	rr.mu.Unlock()
 	return rr.router.table.filterUsable(pending)
 }
 
@@ -113,7 +119,7 @@ func (rr *retryableRequest) needsSearch(best search.Result[httpAttempt]) bool {
 
 // pollDueSegment waits for a segment at an origin that only lags behind the one that has listed it.
 func (rr *retryableRequest) pollDueSegment(yield func(search.Round) bool) {
-	lacking := rr.lacking()
+	lacking := rr.race.Lacking()
 	target, isDue := rr.stream.IsDue(lacking...)
 	if !isDue {
 		return
@@ -135,29 +141,14 @@ func (rr *retryableRequest) pollDueSegment(yield func(search.Round) bool) {
 	}
 }
 
-// lacking returns the names of the origins that have lacked the resource, in the order in which they were asked.
-func (rr *retryableRequest) lacking() (names []string) {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, a := range rr.attempts {
-		if a.lacks {
-			names = append(names, a.o.name)
-		}
-	}
-	return names
-}
-
 // outwait waits for slow origins. Another origin's refusal or 404 says nothing about them, so it is served only once
 // they are down, unlike an outdated version. Meanwhile an origin that recovers is asked, so that a second failure does
 // not hold the request until it times out.
 func (rr *retryableRequest) outwait(yield func(search.Round) bool) {
-	isPending := func(o *origin) bool { return rr.race.IsPending(o.name) }
-	for rr.pool != nil && slices.ContainsFunc(rr.tried(), isPending) {
+	for rr.pool != nil && rr.race.HasPending() {
 		best := rr.race.Best()
 		if best.Verdict == search.Outdated || best.Status != 0 && len(rr.awaited()) == 0 {
-			for _, o := range rr.tried() {
-				rr.race.Abandon(o.name)
-			}
+			rr.race.Abandon()
 			return
 		}
 		round := search.Round{Timeout: pollInterval}

@@ -54,8 +54,7 @@ type attemptRecord struct {
 	o       *origin
 	began   time.Time
 	wasDown bool          // the origin was not usable then
-	lacks   bool          // its answer
-	silence time.Duration // how long it had taken when it was canceled; 0 otherwise
+	silence time.Duration // how long it had taken when it was canceled, or 0; read only after the loop
 }
 
 // run sends the request to the first candidate, and to others if that does not settle it. The first attempt, which is
@@ -104,7 +103,6 @@ func (rr *retryableRequest) loop(first httpAttempt) httpAttempt {
 	if rr.late == nil {
 		rr.isStalled = first.err == nil && rr.stream.SeeksLiveManifest(first.forTracker())
 		result.Answer = rr.answerOf(first)
-		rr.attempts[0].lacks = result.Verdict == search.Lacks
 	}
 	if rr.isStalled {
 		result.Verdict = search.Lacks
@@ -146,12 +144,9 @@ func (rr *retryableRequest) ask(ctx context.Context, name string) (a httpAttempt
 		a = rr.attempt(ctx, a.o, rr.timeoutAt(a.o, poor))
 	}
 	answer = rr.answerOf(a)
-	rr.mu.Lock()
-	record.lacks = answer.Verdict == search.Lacks
 	if ctx.Err() != nil {
 		record.silence = time.Since(record.began)
 	}
-	rr.mu.Unlock()
 	if rr.isStalled && answer.Verdict >= search.Outdated {
 		answer.Verdict = search.Lacks
 		if rr.stream.CanReplace(a.forTracker(), poor.Value.forTracker()) {
@@ -173,16 +168,6 @@ func (rr *retryableRequest) begin(o *origin) (record *attemptRecord, poor search
 	record = &attemptRecord{o: o, began: time.Now(), wasDown: wasDown}
 	rr.attempts = append(rr.attempts, record)
 	return record, rr.poor, false
-}
-
-// tried returns the origins that have had the request.
-func (rr *retryableRequest) tried() (origins []*origin) {
-	rr.mu.Lock()
-	defer rr.mu.Unlock()
-	for _, a := range rr.attempts {
-		origins = append(origins, a.o)
-	}
-	return origins
 }
 
 func (rr *retryableRequest) addError(err error) {

@@ -99,7 +99,7 @@ func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T])
 	}
 	for round := range r.allRounds {
 		spare := attempts.spare()
-		if req.IsPending && !r.HasAsked(first.Origin) { // its request is under way
+		if req.IsPending && !slices.Contains(r.asked, first.Origin) { // its request is under way
 			spare++
 		}
 		if spare == 0 && len(r.pending) == 0 {
@@ -133,16 +133,23 @@ type Race[T any] struct {
 // Best returns the best result so far.
 func (r *Race[T]) Best() Result[T] { return r.best }
 
-// HasAsked reports whether the named origin has had the request.
-func (r *Race[T]) HasAsked(origin string) bool { return slices.Contains(r.asked, origin) }
+// Lacking returns the origins that have lacked the resource, in the order in which they were asked.
+func (r *Race[T]) Lacking() []string {
+	return slices.DeleteFunc(slices.Clone(r.asked), func(origin string) bool {
+		return !slices.ContainsFunc(r.replies, func(a reply) bool { return a.origin == origin && a.Verdict == Lacks })
+	})
+}
 
 // IsPending reports whether the answer of the named origin is outstanding.
 func (r *Race[T]) IsPending(origin string) bool { return r.pending[origin] != nil }
 
-// Abandon cancels the request at the named origin, if it is pending.
-func (r *Race[T]) Abandon(origin string) {
-	if r.IsPending(origin) {
-		r.pending[origin]()
+// HasPending reports whether any answer is outstanding.
+func (r *Race[T]) HasPending() bool { return len(r.pending) > 0 }
+
+// Abandon cancels the pending requests.
+func (r *Race[T]) Abandon() {
+	for _, cancel := range r.pending {
+		cancel()
 	}
 }
 
@@ -264,9 +271,7 @@ func (r *Race[T]) finish() {
 	if slices.ContainsFunc(r.round, func(c Candidate) bool { return c.Name == r.best.Origin }) {
 		r.receive(time.After(max(minGrace, time.Since(r.began)/graceDivisor)), r.isRoundOver)
 	}
-	for _, cancel := range r.pending {
-		cancel()
-	}
+	r.Abandon()
 	for range len(r.pending) {
 		r.req.Discard((<-r.results).Value)
 	}
