@@ -287,9 +287,7 @@ func (c *Cache) restore(m *objectMetadata) *object {
 	o.DelayUnload(time.Now())
 	o.mayBeLoading.Store(true)
 	o.mayBeUnparsed.Store(c.mayBeManifest(m, m.Size))
-	for _, old := range c.store.table.insert(o, nil) {
-		old.Invalidate()
-	}
+	c.store.table.insert(o, nil)
 	c.purges.applyRecent(o, m)
 	c.applyDeferredPurges(o, m)
 	if o.IsInvalid() {

@@ -432,9 +432,7 @@ func (t *fillResponse) publish(o *object) {
 	t.result.object, t.result.outcome = o, outcomeStored
 	m := o.meta.Load()
 	t.c.onPlaylist(o, t.playlist, t.cached) // first, before any viewer can request the segments that it lists
-	for _, old := range t.c.store.table.insert(o, t.cacheFill) {
-		old.Invalidate()
-	}
+	t.c.store.table.insert(o, t.cacheFill)
 	// Load any older copies that the startup disk scan found during this fill, so that they are discarded.
 	t.c.store.loadStubs(m.Key)
 	switch {

@@ -158,30 +158,25 @@ func (c *Cache) purge(p purge.Order) (n int) {
 // listObjects lists up to limit objects whose path, escaped by keys.EscapePath, starts with prefix.
 func (c *Cache) listObjects(prefix string, limit int) (objects []purge.CachedObjectStatus, more bool) {
 	now := time.Now()
-	c.store.table.each(func(o *object) bool {
+	list := func(o *object) bool {
 		m := o.meta.Load()
 		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
 			return true
 		}
-		if more = len(objects) >= limit; !more {
+		more = len(objects) >= limit
+		if !more {
 			objects = append(objects, o.status(m, now))
 		}
 		return !more
-	})
+	}
+	c.store.table.each(list)
 	if more || c.store.tiers.Disk == nil {
 		return objects, more
 	}
 	ctx, cancel := context.WithTimeout(c.background.ctx, listTimeout)
 	defer cancel()
 	all := c.store.tiers.Disk.EachStub(ctx, false, func(r store.MetadataRecord, chunks []int) bool {
-		m := r.(*objectMetadata)
-		if !strings.HasPrefix(keys.CanonicalPath(m.Key), prefix) {
-			return true
-		}
-		if more = len(objects) >= limit; !more {
-			objects = append(objects, c.objectFromStub(m, chunks).status(m, now))
-		}
-		return !more
+		return list(c.objectFromStub(r.(*objectMetadata), chunks))
 	})
 	return objects, more || !all
 }

@@ -196,9 +196,10 @@ func (t *objectTable) invalidate(id string) {
 	}
 }
 
-// insert adds o as the newest variant of its key, and returns the objects that it replaces. If f is not nil, it is
+// insert adds o as the newest variant of its key, and invalidates the objects that it replaces. If f is not nil, it is
 // removed from the entry under the same lock.
-func (t *objectTable) insert(o *object, f *cacheFill) (replaced []*object) {
+func (t *objectTable) insert(o *object, f *cacheFill) {
+	var replaced []*object
 	m := o.meta.Load()
 	t.update(m.Key, func(e *tableEntry) {
 		objects := []*object{o}
@@ -216,7 +217,9 @@ func (t *objectTable) insert(o *object, f *cacheFill) (replaced []*object) {
 		e.objects, e.uncacheableUntil = objects, time.Time{}
 		e.removeFill(f)
 	})
-	return replaced
+	for _, old := range replaced {
+		old.Invalidate()
+	}
 }
 
 // maxVariants bounds the variants of one key, because Vary on a header that differs in every request would fill the
@@ -229,31 +232,23 @@ func (e *tableEntry) removeFill(f *cacheFill) {
 
 // remove removes o from the table.
 func (t *objectTable) remove(o *object) {
-	id := o.meta.Load().Key
-	s := t.shard(id)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	e := s.entries[id]
-	if e == nil {
-		return
-	}
-	if slices.Contains(e.objects, o) {
-		e.objects = slices.DeleteFunc(slices.Clone(e.objects), func(p *object) bool { return p == o })
-	}
-	if e.isEmpty(time.Now()) {
-		s.drop(e)
-	}
+	t.removeIf(o, func(*tableEntry) bool { return true })
 }
 
 // unload removes o from the table if f succeeds in replacing it with a stub. It does nothing while the key has a
 // running fill.
 func (t *objectTable) unload(o *object, f func() bool) bool {
+	return t.removeIf(o, func(e *tableEntry) bool { return len(e.fills) == 0 && f() })
+}
+
+// removeIf removes o if it is in the table, and ok returns true for its locked entry. It reports whether it did.
+func (t *objectTable) removeIf(o *object, ok func(*tableEntry) bool) bool {
 	id := o.meta.Load().Key
 	s := t.shard(id)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	e := s.entries[id]
-	if e == nil || len(e.fills) > 0 || !slices.Contains(e.objects, o) || !f() {
+	if e == nil || !slices.Contains(e.objects, o) || !ok(e) {
 		return false
 	}
 	e.objects = slices.DeleteFunc(slices.Clone(e.objects), func(p *object) bool { return p == o })
