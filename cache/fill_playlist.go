@@ -102,7 +102,8 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	if !ok {
 		return
 	}
-	if t.playlist = media.Parse(t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost)); t.playlist == nil {
+	t.playlist = media.Parse(t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
+	if t.playlist == nil {
 		return
 	}
 	t.playlist.SetLastModified(m.Header, t.responseTime)

@@ -34,7 +34,8 @@ func (s *originIdleTimer) stop() {
 // wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
 // of the body r.
 func (s *originIdleTimer) wrap(r io.Reader) io.Reader {
-	if s.timer.Stop(); forward.IsBuffered(r) {
+	s.timer.Stop()
+	if forward.IsBuffered(r) {
 		return r
 	}
 	return idleTimeoutReader{s, r}

@@ -31,7 +31,8 @@ func (v *viewerRequest) selectGzip(b *responseBodyPlan, m *objectMetadata) bool 
 	if !m.isGzipSize() || !v.c.canGzip(m) || !strings.Contains(rules.NormalizeAcceptEncoding(v.req.Header), "gzip") {
 		return false
 	}
-	if b.gzipped = b.o.Gzipped(v.c.background.ctx); b.gzipped == nil {
+	b.gzipped = b.o.Gzipped(v.c.background.ctx)
+	if b.gzipped == nil {
 		return false
 	}
 	b.length = int64(len(b.gzipped.Bytes()))

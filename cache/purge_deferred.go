@@ -193,7 +193,8 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 			return true
 		}
 		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the deferred purges
-		if loaded++; loaded%sweepBatch == 0 {
+		loaded++
+		if loaded%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
 		}
 		return true

@@ -62,7 +62,8 @@ func (e *tableEntry) weight() int { return 256 + len(e.id) }
 // exceeded, it clears the marks of all other entries in the shard, which only costs each of their keys one more
 // coalesced request. mu must be held.
 func (s *tableShard) addMark(e *tableEntry, now time.Time) {
-	if s.marked += e.weight(); s.marked <= maxMarkedBytes {
+	s.marked += e.weight()
+	if s.marked <= maxMarkedBytes {
 		return
 	}
 	s.marked = e.weight()
@@ -70,7 +71,8 @@ func (s *tableShard) addMark(e *tableEntry, now time.Time) {
 		if other == e {
 			continue
 		}
-		if other.uncacheableUntil, other.noSliceUntil = (time.Time{}), (time.Time{}); other.isEmpty(now) {
+		other.uncacheableUntil, other.noSliceUntil = time.Time{}, time.Time{}
+		if other.isEmpty(now) {
 			s.drop(other)
 		}
 	}

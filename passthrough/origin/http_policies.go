@@ -185,7 +185,8 @@ func (rr *retryableRequest) timeoutAt(o *origin, poor search.Result[httpAttempt]
 		return w
 	}
 	_, isDue := rr.stream.IsDue(poor.Origin)
-	switch w.Soft = rr.router.opts.Timeout; {
+	w.Soft = rr.router.opts.Timeout
+	switch {
 	case rr.stream.IsBlocking():
 		w.Soft = httpclient.MaxStallTimeout
 	case rr.stream != nil && o.name != poor.Origin && (isUsable || isDue):

@@ -195,7 +195,8 @@ func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient
 
 func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclient.HeaderTimeout) (err error) {
 	out := rr.router.originRequest(ctx, rr.req, a.o)
-	if out.Body, err = rr.body.Next(rr.req.GetBody); err != nil {
+	out.Body, err = rr.body.Next(rr.req.GetBody)
+	if err != nil {
 		return err
 	}
 	rr.stream.DropSkipDirective(a.o.name, out.URL)

@@ -125,7 +125,8 @@ func pairsOf(req *http.Request) iter.Seq[string] {
 		isSeparator := func(r rune) bool { return r == '&' || r == ';' || r == ' ' }
 		for _, list := range [...]string{req.URL.RawQuery, req.Header.Get("Cookie")} {
 			for pair := range strings.FieldsFuncSeq(list, isSeparator) {
-				if n++; n > maxSessionIDs || !yield(pair) {
+				n++
+				if n > maxSessionIDs || !yield(pair) {
 					return
 				}
 			}
