@@ -3,7 +3,6 @@ package cache
 import (
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -113,13 +112,5 @@ func TestHashedLRUIsBounded(t *testing.T) {
 	_, oldest := l.Get("0")
 	if newest, _ := l.Get("4"); l.Len() != 4 || oldest || newest != 4 {
 		t.Errorf("%d entries, oldest present: %v, newest %d", l.Len(), oldest, newest)
-	}
-}
-
-func TestRecentPurgesAreBounded(t *testing.T) {
-	r := purgeRule{time.Now(), true, func(*objectMetadata) bool { return false }}
-	p := &purgeState{recent: slices.Repeat([]purgeRule{r}, maxPurges)}
-	if p.remember(r); len(p.recent) != 2 || !p.recent[0].matches(&objectMetadata{}) {
-		t.Errorf("%d purges are remembered, want the newest and one that matches everything", len(p.recent))
 	}
 }

@@ -25,7 +25,7 @@
 //
 //   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
 //     packages, and fill_slice.go fetches missing ranges. popularity.go groups segments into titles for eviction.
-//   - Idle objects on disk are reduced to stubs (object_unload.go). purge_deferred.go applies purges to those.
+//   - Idle objects on disk are reduced to stubs (object_unload.go). Package purgelist applies purges to those.
 //   - live.go detects encoder restarts in fetched playlists, and package prefetch chooses the segments to fetch ahead.
 //     object_gzip.go compresses long playlists. listed_range.go caches the byte ranges that live manifests list.
 //   - Package purge provides the admin API and sends purges to other edges. purge.go applies them.
@@ -59,6 +59,7 @@ import (
 
 	"weir/cache/internal/cors"
 	"weir/cache/internal/prefetch"
+	"weir/cache/internal/purgelist"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -144,15 +145,20 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	return c, nil
 }
 
-func (c *Cache) openDisk() (err error) {
-	if c.store.tiers.Disk, err = store.OpenDisk(c.diskOptions()); err != nil {
+func (c *Cache) openDisk() error {
+	disk, err := store.OpenDisk(c.diskOptions())
+	if err != nil {
 		return fmt.Errorf("-cache.dir: %w", err)
 	}
-	c.purges.deferred, err = loadDeferredPurges(c, filepath.Join(c.store.tiers.Disk.Dir(), "purges"))
-	if c.store.tiers.Disk.Paused() { // the directory is not available yet
-		c.purges.deferred.isDetached.Store(true)
+	c.store.tiers.Disk = disk
+	c.purges.deferred, err = purgelist.Load(purgelist.Config{
+		File: filepath.Join(disk.Dir(), "purges"), Save: store.Save, Disk: disk, Keys: &c.keys, Log: c.log,
+		Describe: func(r store.MetadataRecord) purgelist.Object { return r.(*objectMetadata).forPurge() },
+	})
+	if disk.Paused() {
+		c.purges.deferred.Detach()
 	} else if err != nil {
-		c.store.tiers.Disk.ReportError(fmt.Errorf("load pending purges: %w", err))
+		disk.ReportError(fmt.Errorf("load pending purges: %w", err))
 	}
 	return nil
 }
@@ -165,7 +171,7 @@ func (c *Cache) diskOptions() store.DiskOptions {
 		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
 		Wanted:  c.mustLoad,
 		Gone:    c.onDiskEvict,
-		Mounted: func() { c.purges.deferred.adoptFile() },
+		Mounted: func() { c.purges.deferred.AdoptFile() },
 	}
 }
 
@@ -176,7 +182,7 @@ func (c *Cache) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	if c.store.tiers.Disk != nil {
 		wg.Go(func() { c.store.runDisk(c.onDiskChunk, c.log) })
-		wg.Go(func() { c.purges.deferred.run(c.store.diskLease.ctx) })
+		wg.Go(func() { c.purges.deferred.Run(c.store.diskLease.ctx) })
 	}
 	c.maintain(ctx)
 	c.background.stop()
@@ -228,9 +234,9 @@ func (c *Cache) Ready() error {
 // Ping implements proxy.LivenessChecker. None of the locks that it takes is held over I/O, so a slow disk does not
 // delay it. It skips the locks of individual objects.
 func (c *Cache) Ping() {
-	locks := []sync.Locker{&c.background.mu, &c.purges.mu}
+	locks := []sync.Locker{&c.background.mu, c.purges.recent.Locker()}
 	if c.purges.deferred != nil {
-		locks = append(locks, &c.purges.deferred.mu)
+		locks = append(locks, c.purges.deferred.Locker())
 	}
 	for i := range c.store.table.shards {
 		locks = append(locks, &c.store.table.shards[i].mu)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/cache/internal/purgelist"
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy/proxytest"
@@ -138,13 +139,12 @@ func TestBansSurviveRestart(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	populateDisk(t, dir, 3)
-	c := &Cache{}
-	before, err := loadDeferredPurges(c, filepath.Join(dir, "purges"))
+	before, err := purgelist.Load(purgelist.Config{File: filepath.Join(dir, "purges"), Save: store.Save})
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 2 {
-		if err := before.add(purge.Order{Tag: fmt.Sprintf("tag%d", i), At: time.Now()}); err != nil {
+		if err := before.Add(purge.Order{Tag: fmt.Sprintf("tag%d", i), At: time.Now()}); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -14,7 +14,8 @@ func TestPingBlocksOnHeldLock(t *testing.T) {
 	t.Parallel()
 	r := startCacheWithStubs(t, t.TempDir(), http.NotFound)
 	for name, l := range map[string]sync.Locker{
-		"table": &r.store.table.shards[7].mu, "background": &r.background.mu, "deferred purges": &r.purges.deferred.mu,
+		"table": &r.store.table.shards[7].mu, "background": &r.background.mu,
+		"deferred purges": r.purges.deferred.Locker(),
 	} {
 		l.Lock()
 		done := make(chan struct{})
@@ -34,12 +35,13 @@ func TestPingIgnoresSlowPurgeFile(t *testing.T) {
 		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"), func(o *Options) {
 			o.Dir, o.Disk = t.TempDir(), 16<<20
 		})
-		r.purges.deferred.saving <- struct{}{} // as during a write that hangs
+		written := make(chan error)
+		r.purges.deferred.Save = func(string, any) error { return <-written }
 		go r.purge(purge.Order{Prefix: "/old/"})
 		synctest.Wait()
 		r.Ping()
 		r.expect(r.get("/a.txt"), 200, "x", "stored")
-		<-r.purges.deferred.saving
+		close(written)
 		synctest.Wait()
 	})
 }

@@ -2,13 +2,13 @@ package cache
 
 import (
 	"context"
+	"fmt"
 	"net/http"
-	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"weir/cache/internal/purgelist"
 	"weir/cache/keys"
 	"weir/cache/purge"
 	"weir/cache/store"
@@ -19,11 +19,9 @@ import (
 type purgeState struct {
 	handler     http.Handler // the admin API
 	broadcaster *purge.Broadcaster
-	deferred    *deferredPurgeList // nil without a disk tier
-	lastPurge   atomic.Int64       // Unix nanoseconds
-
-	mu     sync.Mutex
-	recent []purgeRule // newest last; copy-on-write
+	recent      purgelist.Recent
+	deferred    *purgelist.Deferred // nil without a disk tier
+	lastPurge   atomic.Int64        // Unix nanoseconds
 }
 
 // A purgeAdapter adapts a Cache to purge.PurgeableCache.
@@ -53,44 +51,14 @@ func (o *object) expire() {
 	})
 }
 
-// purgeMatcher returns a function that reports whether an object matches p. A URL matches all variants and equivalent
-// spellings, disregarding ignored query parameters.
-func (c *Cache) purgeMatcher(p purge.Order) func(m *objectMetadata) bool {
-	switch {
-	case p.Tag != "":
-		return func(m *objectMetadata) bool { return slices.Contains(m.Tags, p.Tag) }
-	case p.Prefix != "":
-		return func(m *objectMetadata) bool { return strings.HasPrefix(keys.CanonicalPath(m.Key), p.Prefix) }
-	}
-	t := keys.ParseTarget(p.URL)
-	id := keys.TrimHost(c.keys.From("", t.Path, t.Query).ID)
-	return func(m *objectMetadata) bool { return keys.Equivalent(keys.TrimHost(m.fileID()), id) }
-}
-
-const (
-	// recentPurgeTTL is how long a purge still applies to fills that started before it.
-	recentPurgeTTL = time.Minute
-	// maxPurges is the maximum length of the list of recent purges, and of the deferredPurgeList. If the recent purges
-	// exceed it, they are replaced by one purge that matches all fills in flight.
-	maxPurges = 4096
-)
-
-// A purgeRule is a compiled purge. It applies to the matching objects that were requested before its time.
-type purgeRule struct {
-	at      time.Time
-	soft    bool
-	matches func(m *objectMetadata) bool
+func (m *objectMetadata) forPurge() purgelist.Object {
+	return purgelist.Object{Key: m.Key, FileID: m.fileID(), Tags: m.Tags, Asked: m.Asked}
 }
 
 // applyRecent purges o if a matching purge arrived while it was being fetched.
 func (p *purgeState) applyRecent(o *object, m *objectMetadata) {
-	p.mu.Lock()
-	recent := p.recent
-	p.mu.Unlock()
-	for _, r := range recent {
-		if m.Asked.Before(r.at) && r.matches(m) {
-			o.purge(r.soft)
-		}
+	for _, r := range p.recent.Matching(m.forPurge()) {
+		o.purge(r.IsSoft)
 	}
 }
 
@@ -110,33 +78,17 @@ func (o *object) purge(soft bool) {
 	}
 }
 
-// remember adds a recent purge and drops the expired ones.
-func (p *purgeState) remember(r purgeRule) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	kept := make([]purgeRule, 0, len(p.recent)+1)
-	for _, old := range p.recent {
-		if r.at.Sub(old.at) < recentPurgeTTL {
-			kept = append(kept, old)
-		}
-	}
-	if len(kept) >= maxPurges {
-		kept = append(kept[:0], purgeRule{r.at, false, func(*objectMetadata) bool { return true }})
-	}
-	p.recent = append(kept, r)
-}
-
 // purge applies p to the cached objects and the fills in flight. It returns the number of loaded objects that matched.
 func (c *Cache) purge(p purge.Order) (n int) {
 	if p.At.IsZero() {
 		p.At = time.Now()
 	}
 	c.purges.lastPurge.Store(p.At.UnixNano())
-	matches := c.purgeMatcher(p)
-	c.purges.remember(purgeRule{p.At, p.Soft, matches})
+	rule := purgelist.Compile(p, &c.keys)
+	c.purges.recent.Add(rule)
 	c.deferPurge(p)
 	hit := func(o *object) bool {
-		if m := o.meta.Load(); m.Asked.Before(p.At) && matches(m) {
+		if rule.AppliesTo(o.meta.Load().forPurge()) {
 			n++
 			o.purge(p.Soft)
 		}
@@ -210,3 +162,31 @@ func (o *object) status(m *objectMetadata, now time.Time) purge.CachedObjectStat
 }
 
 var _ optional.Syncer = purgeAdapter{}
+
+// deferPurge saves p in the deferred list, so that it also applies to objects that are only on disk. A purge by URL
+// is not saved if all its objects can be looked up directly by key.
+func (c *Cache) deferPurge(p purge.Order) {
+	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() ||
+		p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
+		return
+	}
+	if err := c.purges.deferred.Add(p); err != nil {
+		c.store.tiers.Disk.ReportError(fmt.Errorf("save pending purges: %w", err))
+	}
+}
+
+// applyDeferredPurges purges an object that was just loaded from disk if it matches a purge in the deferred list.
+func (c *Cache) applyDeferredPurges(o *object, m *objectMetadata) {
+	for _, p := range c.purges.deferred.Matching(m.forPurge()) {
+		c.metrics.purged.inc()
+		o.purge(p.IsSoft)
+	}
+}
+
+// mustLoad reports whether an object that the startup disk scan found matches a deferred purge. The scan must then load
+// the object, so that it gets purged.
+func (c *Cache) mustLoad(r store.MetadataRecord) bool {
+	m := r.(*objectMetadata)
+	c.detectLegacy(m)
+	return len(c.purges.deferred.Matching(m.forPurge())) > 0
+}

@@ -1,4 +1,4 @@
-package cache
+package purgelist
 
 import (
 	"context"
@@ -6,51 +6,60 @@ import (
 	"fmt"
 	"io/fs"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"go.uber.org/zap"
+
+	"weir/cache/keys"
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/durable"
 )
 
-// A deferredPurgeList holds the purges that still apply to unloaded objects, whose stubs have no path or tags. Each
+// Config configures a Deferred list.
+type Config struct {
+	File     string
+	Save     func(file string, v any) error // such as store.Save
+	Disk     *store.Disk                    // must apply the matching purges to each object that it loads
+	Describe func(store.MetadataRecord) Object
+	Keys     *keys.Config
+	Log      *zap.Logger
+}
+
+// A Deferred list holds the purges that still apply to unloaded objects, whose stubs have no path or tags. Each
 // object is checked against them when it is loaded, so a purge takes effect immediately. A background sweep checks
 // all stubs and then empties the list. It is saved in a file, so that a restart does not bring purged objects back.
 //
 // Above maxPurges entries, prefixes are merged into wider ones, and finally tags into a purge of everything.
-type deferredPurgeList struct {
-	c     *Cache
-	file  string
+type Deferred struct {
+	Config
 	added chan struct{} // signals the sweeper; capacity 1
-
-	rules atomic.Pointer[[]purgeRule] // compiled from log; copy-on-write
 
 	saving     chan struct{} // holds a token while the file is written; only other saves wait for it
 	isDetached atomic.Bool   // the file has not been read yet, and must not be replaced
 
-	mu             sync.Mutex
+	list           // compiled from log; its lock guards the fields below
 	log            purge.Log
 	sweepScheduled bool // a call of wakeLater is pending
 }
 
-// loadDeferredPurges reads the deferred purges from file, which need not exist. The list is usable even if there is an
-// error.
-func loadDeferredPurges(c *Cache, file string) (*deferredPurgeList, error) {
-	r := &deferredPurgeList{
-		c: c, file: file, added: make(chan struct{}, 1), saving: make(chan struct{}, 1),
-		log: purge.Log{Most: maxPurges},
+// Load reads the deferred purges from their file, which need not exist. The list is usable even after an error.
+func Load(cfg Config) (*Deferred, error) {
+	r := &Deferred{
+		Config: cfg, added: make(chan struct{}, 1), saving: make(chan struct{}, 1), log: purge.Log{Most: maxPurges},
 	}
-	r.rules.Store(&[]purgeRule{})
 	return r, r.load()
 }
 
+// Detach keeps the file from being replaced until AdoptFile, because its directory is not available yet.
+func (r *Deferred) Detach() { r.isDetached.Store(true) }
+
 // load adds the purges of the file.
-func (r *deferredPurgeList) load() error {
+func (r *Deferred) load() error {
 	var purges []purge.Order
-	err := store.Load(r.file, &purges)
+	err := store.Load(r.File, &purges)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -71,12 +80,12 @@ func (r *deferredPurgeList) load() error {
 	return nil
 }
 
-// adoptFile merges the purges so far with the file of a directory that has just become available.
-func (r *deferredPurgeList) adoptFile() {
+// AdoptFile merges the purges so far with the file of a directory that has just become available.
+func (r *Deferred) AdoptFile() {
 	err := r.load()
 	r.isDetached.Store(false)
 	if err := errors.Join(err, r.save()); err != nil {
-		r.c.store.tiers.Disk.ReportError(fmt.Errorf("merge pending purges: %w", err))
+		r.Disk.ReportError(fmt.Errorf("merge pending purges: %w", err))
 	}
 }
 
@@ -84,9 +93,9 @@ func (r *deferredPurgeList) adoptFile() {
 // because an object is also checked when it is loaded, and a live stream may cause a soft purge every few minutes.
 const softSweepDelay = time.Hour
 
-// add adds a purge to the list of those that still apply to objects on disk, and returns once the list is saved to its
+// Add adds a purge to the list of those that still apply to objects on disk, and returns once the list is saved to its
 // file.
-func (r *deferredPurgeList) add(p purge.Order) error {
+func (r *Deferred) Add(p purge.Order) error {
 	r.record(p)
 	if !p.Soft {
 		defer r.wake()
@@ -95,7 +104,7 @@ func (r *deferredPurgeList) add(p purge.Order) error {
 }
 
 // record adds p to the in-memory list of purges that apply to objects on disk. It does not save the list.
-func (r *deferredPurgeList) record(p purge.Order) {
+func (r *Deferred) record(p purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Add(p, p.At)
@@ -106,20 +115,20 @@ func (r *deferredPurgeList) record(p purge.Order) {
 	}
 }
 
-// rebuildRules compiles each purge in r.log into a purgeRule, against which objects are matched. mu must be held.
-func (r *deferredPurgeList) rebuildRules() {
-	list := make([]purgeRule, 0, len(r.log.Purges))
+// rebuildRules compiles each purge in r.log into a Rule, against which objects are matched. mu must be held.
+func (r *Deferred) rebuildRules() {
+	rules := make([]Rule, 0, len(r.log.Purges))
 	for _, n := range r.log.Purges {
-		list = append(list, purgeRule{n.At, n.Soft, r.c.purgeMatcher(n.Order)})
+		rules = append(rules, Compile(n.Order, r.Keys))
 	}
-	r.rules.Store(&list)
+	r.rules.Store(&rules)
 }
 
 // wake asks the background goroutine to apply the listed purges to all objects that are only on disk.
-func (r *deferredPurgeList) wake() { proxy.Notify(r.added) }
+func (r *Deferred) wake() { proxy.Notify(r.added) }
 
 // wakeLater starts the background sweep of objects on disk that was postponed after a soft purge (see softSweepDelay).
-func (r *deferredPurgeList) wakeLater() {
+func (r *Deferred) wakeLater() {
 	r.mu.Lock()
 	r.sweepScheduled = false
 	r.mu.Unlock()
@@ -128,20 +137,20 @@ func (r *deferredPurgeList) wakeLater() {
 
 // save writes the current deferred purges to the file, or removes the file if there are none. Concurrent calls run one
 // at a time, and each reads the deferred purges only then, so the newest state is written last.
-func (r *deferredPurgeList) save() error {
+func (r *Deferred) save() error {
 	if r.isDetached.Load() {
 		return errors.New("the cache directory is not available")
 	}
 	r.saving <- struct{}{}
 	defer func() { <-r.saving }()
 	if orders := r.orders(); len(orders) > 0 {
-		return store.Save(r.file, orders)
+		return r.Save(r.File, orders)
 	}
-	return durable.Remove(r.file)
+	return durable.Remove(r.File)
 }
 
 // orders returns the deferred purges, oldest first.
-func (r *deferredPurgeList) orders() (orders []purge.Order) {
+func (r *Deferred) orders() (orders []purge.Order) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, n := range slices.Backward(r.log.Purges) {
@@ -150,20 +159,10 @@ func (r *deferredPurgeList) orders() (orders []purge.Order) {
 	return orders
 }
 
-// matching returns the deferred purges that apply to an object.
-func (r *deferredPurgeList) matching(m *objectMetadata) (all []purgeRule) {
-	for _, p := range *r.rules.Load() {
-		if m.Asked.Before(p.at) && p.matches(m) {
-			all = append(all, p)
-		}
-	}
-	return all
-}
-
-// run waits for the startup disk scan to end. Then, whenever purges are added to the list, it applies them to the
+// Run waits for the startup disk scan to end. Then, whenever purges are added to the list, it applies them to the
 // objects that are only on disk.
-func (r *deferredPurgeList) run(ctx context.Context) {
-	if !proxy.Wait(ctx, r.c.store.tiers.Disk.Scanned()) {
+func (r *Deferred) Run(ctx context.Context) {
+	if !proxy.Wait(ctx, r.Disk.Scanned()) {
 		return
 	}
 	for proxy.Wait(ctx, r.added) {
@@ -179,8 +178,8 @@ const sweepBatch = 2048
 
 // sweep applies the deferred purges to all unloaded objects, and then removes them. It returns false if it could not
 // check every object.
-func (r *deferredPurgeList) sweep(ctx context.Context) bool {
-	defer proxy.Recover(r.c.log, proxy.ScopeFill, nil)
+func (r *Deferred) sweep(ctx context.Context) bool {
+	defer proxy.Recover(r.Log, proxy.ScopeFill, nil)
 	r.mu.Lock()
 	last, none := r.log.Last, len(r.log.Purges) == 0
 	r.mu.Unlock()
@@ -188,11 +187,11 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 		return true
 	}
 	loaded := 0
-	if !r.c.store.tiers.Disk.EachStub(ctx, true, func(m store.MetadataRecord, _ []int) bool {
-		if len(r.matching(m.(*objectMetadata))) == 0 {
+	if !r.Disk.EachStub(ctx, true, func(m store.MetadataRecord, _ []int) bool {
+		if len(r.Matching(r.Describe(m))) == 0 {
 			return true
 		}
-		r.c.store.tiers.Disk.LoadStubs(m.Stored().Key) // loading applies the deferred purges
+		r.Disk.LoadStubs(m.Stored().Key) // loading applies the deferred purges
 		loaded++
 		if loaded%sweepBatch == 0 {
 			proxy.Sleep(ctx, time.Second)
@@ -201,46 +200,18 @@ func (r *deferredPurgeList) sweep(ctx context.Context) bool {
 	}) {
 		return false
 	}
-	r.c.store.tiers.Disk.SyncRemovals(ctx)
+	r.Disk.SyncRemovals(ctx)
 	r.drop(last)
 	if err := r.save(); err != nil {
-		r.c.store.tiers.Disk.ReportError(err)
+		r.Disk.ReportError(err)
 	}
 	return true
 }
 
 // drop removes from the list the purges whose sequence numbers are at most last.
-func (r *deferredPurgeList) drop(last uint64) {
+func (r *Deferred) drop(last uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.log.Purges = slices.DeleteFunc(r.log.Purges, func(n purge.LogEntry) bool { return n.Number <= last })
 	r.rebuildRules()
-}
-
-// deferPurge saves p in the deferredPurgeList, so that it also applies to objects that are only on disk. A purge by URL
-// is not saved if all its objects can be looked up directly by key.
-func (c *Cache) deferPurge(p purge.Order) {
-	if c.store.tiers.Disk == nil || c.store.tiers.Disk.IsClosed() ||
-		p.URL != "" && !c.keys.Host && c.store.tiers.Disk.IsScanned() {
-		return
-	}
-	if err := c.purges.deferred.add(p); err != nil {
-		c.store.tiers.Disk.ReportError(fmt.Errorf("save pending purges: %w", err))
-	}
-}
-
-// applyDeferredPurges purges an object that was just loaded from disk if it matches a purge in the deferredPurgeList.
-func (c *Cache) applyDeferredPurges(o *object, m *objectMetadata) {
-	for _, p := range c.purges.deferred.matching(m) {
-		c.metrics.purged.inc()
-		o.purge(p.soft)
-	}
-}
-
-// mustLoad reports whether an object that the startup disk scan found matches a deferred purge. The scan must then load
-// the object, so that it gets purged.
-func (c *Cache) mustLoad(r store.MetadataRecord) bool {
-	m := r.(*objectMetadata)
-	c.detectLegacy(m)
-	return len(c.purges.deferred.matching(m)) > 0
 }
