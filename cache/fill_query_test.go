@@ -158,6 +158,22 @@ func TestMissingFileIsNotRequestedPerToken(t *testing.T) {
 	})
 }
 
+// The origin denies with 404, and has not served any file of the directory yet.
+func TestBadLinksToOtherFilesHideNoValidOne(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if req.URL.RawQuery != "token=good" {
+				w.WriteHeader(http.StatusNotFound)
+			}
+			fmt.Fprint(w, "x")
+		})
+		for i := range 3 * sharing.ProbeBurst {
+			r.expect(r.get(fmt.Sprintf("/%d.mp4?token=bad%d", i, i)), 404, "*", "")
+		}
+		r.expect(r.get("/film.mp4?token=good"), 200, "x", "")
+	})
+}
+
 func TestLateFileTeachesNoParameters(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		var exists atomic.Bool

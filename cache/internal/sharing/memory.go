@@ -40,7 +40,8 @@ const (
 	MinRun = 3
 
 	// A group gets one probe per second. If none of its files has been served, ProbeBurst different viewers may probe
-	// at once, since the first may well be one whom the origin refuses.
+	// at once, since the first may well be one whom the origin refuses. Each file also gets one per second with a
+	// viewer's parameters, since a signed link is valid for one file.
 	probeInterval = time.Second
 	ProbeBurst    = 8
 	// probeTTL is how long a viewer whose probe has been denied sends no other.
@@ -92,6 +93,7 @@ type Memory struct {
 	groups     *hashlru.Map[string, group]
 	required   *hashlru.Map[string, requiredHeaders]
 	queryUntil *hashlru.Map[string, time.Time] // by keys.Key.Stream of a shared key
+	probedAt   *hashlru.Map[string, time.Time] // likewise; the last probe with parameters
 	refused    *hashlru.Map[refusedViewer, refusal]
 }
 
@@ -100,6 +102,7 @@ func NewMemory() *Memory {
 	return &Memory{
 		groups: hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
+		probedAt: hashlru.New[string, time.Time](maxFiles),
 	}
 }
 
@@ -363,9 +366,14 @@ func (m *Memory) Probe(r *Request, status int, sent []string) (end func(), wait 
 		if g.isServed {
 			g.probes.SetBurst(1)
 		}
-		if !g.probes.Allow() {
+		probedAt, _ := m.probedAt.Get(r.Key.Stream())
+		isFileDue := r.CanAddQuery() && time.Since(probedAt) >= probeInterval
+		if !g.probes.Allow() && !isFileDue {
 			wait = g.lastProbe
 			return
+		}
+		if r.CanAddQuery() {
+			m.probedAt.Add(r.Key.Stream(), time.Now())
 		}
 		done := make(chan struct{})
 		g.lastProbe, end = done, sync.OnceFunc(func() { close(done) })
