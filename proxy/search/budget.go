@@ -20,6 +20,9 @@ const (
 	// repeatDelay is the time between failed searches for the same resource, once half of the budget is spent. The
 	// audience of one event that has not begun thus cannot spend it all.
 	repeatDelay = time.Second
+	// offlineFailures is the number of failed searches after which repeatDelay always applies to a manifest. Players
+	// keep reloading that of a channel that is off the air, and would cost each origin Rate requests per second.
+	offlineFailures = 10
 	// queueTimeout limits the wait for other searches to end.
 	queueTimeout = 3 * time.Second
 )

@@ -84,6 +84,7 @@ type Location struct {
 	servedAt time.Time
 	foundAt  time.Time // when a search last found an origin
 	failedAt time.Time // when a search last found no origin
+	failures int       // searches that have found no origin since one served it
 	path     string    // empty unless it is listed for operators
 	isOwn    bool      // it is not merely that of another manifest
 	isOfPath bool      // that manifest has the same path, rather than only the directory
@@ -229,7 +230,7 @@ func (x *Index) update(r Resource, change func(l *Location, now time.Time)) {
 	x.missing.Remove(x.id(r))
 	store(x.served, x.id(r), l)
 	if r.Kind == Manifest {
-		l.path, l.isOwn, l.failedAt = "", false, time.Time{}
+		l.path, l.isOwn, l.failedAt, l.failures = "", false, time.Time{}, 0
 		store(x.served, x.id(r.directory()), l)
 		l.isOfPath = true
 		store(x.served, x.id(r.withAnyQuery()), l)

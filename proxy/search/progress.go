@@ -128,7 +128,11 @@ func (p *progress) begin(ctx context.Context) (isJustFound bool) {
 		if p.known.isOwn && p.known.foundAt.After(foundAt) {
 			return true
 		}
-		ok, ended := p.budget().begin(p.index.id(p.Resource), time.Since(p.known.failedAt) < repeatDelay)
+		isRepeat := time.Since(p.known.failedAt) < repeatDelay
+		if isRepeat && p.Resource.Kind == Manifest && p.known.failures >= offlineFailures {
+			return false
+		}
+		ok, ended := p.budget().begin(p.index.id(p.Resource), isRepeat)
 		if ended == nil {
 			p.hasBegun = ok
 			return false
@@ -237,7 +241,7 @@ func (p *progress) applyReplies(l *Location, now time.Time) {
 			l.addLacking(r.origin, now)
 		case r.Verdict != Served || r.isRedirect():
 		case r.origin == p.winner:
-			l.last, l.servedAt = r.origin, now
+			l.last, l.servedAt, l.failures = r.origin, now, 0
 			fallthrough
 		default:
 			l.addHolder(r.origin)
@@ -247,6 +251,7 @@ func (p *progress) applyReplies(l *Location, now time.Time) {
 	case p.isReferred: // the search continues with the viewer's next request
 	case p.hasBegun && p.winner == "":
 		l.failedAt = now
+		l.failures++
 	case p.hasBegun:
 		l.foundAt = now
 	}

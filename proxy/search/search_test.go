@@ -82,6 +82,30 @@ func TestCrowdCausesOneSearch(t *testing.T) {
 	})
 }
 
+// Fifty players a second retry a channel that is off the air. They cost one search a second, which also finds the
+// channel once it starts.
+func TestRetriesOfAnOfflineChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const perSecond, seconds = 50, 30
+		servers := newPool(16)
+		e := startEdge(t, servers, nil)
+		var wg sync.WaitGroup
+		for range perSecond * seconds {
+			wg.Go(func() { e.play(proxied, "/s") })
+			time.Sleep(time.Second / perSecond)
+		}
+		wg.Wait()
+		_, sum := takeRequests(servers)
+		t.Logf("%d origin requests for %d retries", sum, perSecond*seconds)
+		if limit := perSecond*seconds + 15*(search.Burst+seconds); sum > limit {
+			t.Errorf("%d origin requests, want at most %d", sum, limit)
+		}
+		servers[7].setStream("/s", true)
+		time.Sleep(time.Second)
+		e.wantStatus(200, proxied, "/s")
+	})
+}
+
 // More streams than the budget has tokens start at once.
 func TestManyStreamsAreFoundAtOnce(t *testing.T) {
 	inEachMode(t, func(t *testing.T, m mode) {
