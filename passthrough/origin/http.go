@@ -247,10 +247,9 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 	if err != nil {
 		return nil, err
 	}
-	res, err := hr.exchange(o, signed, w)
-	if err == nil {
-		err = o.Bucket.Check(res)
-	}
+	res, err := o.Bucket.Do(signed, o.Header, func(req *http.Request) (*http.Response, error) {
+		return hr.exchange(o, req, w)
+	})
 	if err != nil {
 		return nil, hr.reportError(out.Context(), o, err)
 	}

@@ -6,9 +6,9 @@
 package s3
 
 import (
+	"cmp"
 	"encoding/xml"
 	"errors"
-	"fmt"
 	"io"
 	"maps"
 	"net/http"
@@ -16,6 +16,7 @@ import (
 	"os"
 	"path"
 	"regexp"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -34,7 +35,8 @@ type Bucket struct {
 	region    string
 	prefix    string // of the paths that may be signed
 	keys      credentials.Credentials
-	rejection atomic.Pointer[Rejection]
+	rejection atomic.Pointer[Rejection] // with a code of remedies
+	errors    errorRun
 }
 
 var regionPattern = regexp.MustCompile(`^[\w-]+$`)
@@ -114,47 +116,77 @@ var queryToPath = strings.NewReplacer("+", "%20", "%2F", "/")
 // escape returns the form of a path that is signed, in which only unreserved characters and slashes are literal.
 func escape(name string) string { return queryToPath.Replace(url.QueryEscape(name)) }
 
-// A Rejection is an error of a bucket that only the operator can resolve.
-type Rejection struct {
-	code  string
-	Since time.Time
-}
-
-// Error names the error code and its remedy.
-func (r *Rejection) Error() string {
-	return fmt.Sprintf("the bucket rejects signed requests with %s; check %s", r.code, remedies[r.code])
-}
-
-// remedies has what to check, by S3's error code. AccessDenied is absent, because it may mean a missing object.
-var remedies = map[string]string{
-	"InvalidAccessKeyId":           "the access key",
-	"SignatureDoesNotMatch":        "the secret key",
-	"ExpiredToken":                 "AWS_SESSION_TOKEN",
-	"InvalidToken":                 "AWS_SESSION_TOKEN",
-	"RequestTimeTooSkewed":         "the clock of the edge",
-	"AuthorizationHeaderMalformed": "the region",
-	"NoSuchBucket":                 "the name of the bucket",
-	"PermanentRedirect":            "the region in the host name",
-}
-
 // Limits for reading the body of an error response.
 const (
 	maxErrorSize = 16 << 10
 	errorTimeout = 3 * time.Second
 )
 
-// Check takes the response to a signed request, and returns a *Rejection if it is one. It closes and removes the body
-// of any error, in which S3 may quote the access key and the session token.
-func (b *Bucket) Check(res *http.Response) error {
+// A SendFunc sends one request to a bucket.
+type SendFunc func(*http.Request) (*http.Response, error)
+
+// Do sends a signed request with send, and returns a *Rejection if the response is certainly one. It closes and removes
+// the body of any error, in which S3 may quote the access key and the session token.
+func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*http.Response, error) {
+	res, err := send(signed)
+	if err != nil {
+		return nil, err
+	}
 	if res.StatusCode < http.StatusMultipleChoices || res.StatusCode == http.StatusNotModified {
 		b.rejection.Store(nil)
-		return nil
+		b.errors.end(signed.URL.Path)
+		return res, nil
 	}
 	code := readErrorCode(res.Body)
 	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
 	res.Header.Set("Content-Length", "0")
 	res.Header.Del("Content-Encoding")
-	if r := b.rejection.Load(); r != nil && code == "" && res.StatusCode == http.StatusForbidden {
+	if r := b.rejectionOf(res.StatusCode, code); r != nil {
+		return nil, r
+	}
+	if !isRejection(res.StatusCode) {
+		b.errors.end("")
+		return res, nil
+	}
+	switch probe, isSuspect := b.errors.add(signed.URL.Path, res.StatusCode, code); {
+	case !isSuspect:
+	case probe == "" || b.rejects(probeRequest(signed, probe), extra, send):
+		b.errors.confirm(cmp.Or(code, "status "+strconv.Itoa(res.StatusCode)))
+	default:
+		b.errors.end("")
+	}
+	return res, nil
+}
+
+// isRejection reports whether an error status may be about the edge's keys or settings, and not about the object.
+func isRejection(status int) bool {
+	isRedirect := status == http.StatusMovedPermanently // to another region
+	return isRedirect || status >= http.StatusBadRequest && status <= http.StatusForbidden
+}
+
+// probeRequest returns a HEAD request for path at the server of req.
+func probeRequest(req *http.Request, path string) *http.Request {
+	u := &url.URL{Scheme: req.URL.Scheme, Host: req.URL.Host, Path: path}
+	return (&http.Request{Method: http.MethodHead, URL: u}).WithContext(req.Context())
+}
+
+// rejects reports whether the bucket responds to req with a rejection.
+func (b *Bucket) rejects(req *http.Request, extra http.Header, send SendFunc) bool {
+	signed, err := b.Sign(req, extra)
+	if err != nil {
+		return false
+	}
+	res, err := send(signed)
+	if err != nil {
+		return false
+	}
+	res.Body.Close() //nolint:errcheck // it is empty
+	return isRejection(res.StatusCode)
+}
+
+// rejectionOf stores and returns the rejection that an error code proves, or returns nil.
+func (b *Bucket) rejectionOf(status int, code string) *Rejection {
+	if r := b.rejection.Load(); r != nil && code == "" && status == http.StatusForbidden {
 		return r // the response to HEAD has no code
 	}
 	isViewersChoice := code == "NoSuchBucket" && b.prefix == "/"
@@ -183,5 +215,5 @@ func (b *Bucket) Rejection() *Rejection {
 	if b == nil {
 		return nil
 	}
-	return b.rejection.Load()
+	return cmp.Or(b.rejection.Load(), b.errors.current())
 }

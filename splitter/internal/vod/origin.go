@@ -80,17 +80,14 @@ func (a *originAccess) authorize(req *http.Request) (*http.Request, error) {
 
 // roundTrip sends an authorized request through the proxy, or else through transport.
 func (a *originAccess) roundTrip(req *http.Request, transport http.RoundTripper) (*http.Response, error) {
+	send := transport.RoundTrip
 	if a.proxied != nil {
-		transport = a.proxied
+		send = func(req *http.Request) (*http.Response, error) { return egress.Check(a.proxied.RoundTrip(req)) }
 	}
-	res, err := transport.RoundTrip(req)
-	if a.proxied != nil {
-		res, err = egress.Check(res, err)
+	if a.bucket != nil {
+		return a.bucket.Do(req, nil, send)
 	}
-	if err == nil && a.bucket != nil {
-		err = a.bucket.Check(res)
-	}
-	return res, err
+	return send(req)
 }
 
 // directHosts returns the HTTP origins of the mounts that lack the option proxy.
