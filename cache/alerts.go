@@ -56,9 +56,24 @@ func (c *Cache) ignoredNames(query string) (names []string) {
 	return slices.Compact(names)
 }
 
-// Alerts reports the files that are fetched per viewer because the origin needs their parameters. It advises no
+// Alerts reports files that viewers do not share, and a slow disk.
+func (c *Cache) Alerts() []alert.Alert {
+	all := c.unsharedAlerts()
+	if c.store.tiers.Disk == nil {
+		return all
+	}
+	if slowness := c.store.tiers.Disk.Slowness(); slowness != "" {
+		all = append(all, alert.Alert{
+			Kind: alert.DiskSlow, Error: slowness, NeedsLog: true,
+			Message: "the disk of the cache is slow; check its load and health, or move -cache.dir from " + c.opt.Dir,
+		})
+	}
+	return all
+}
+
+// unsharedAlerts reports the files that are fetched per viewer because the origin needs their parameters. It advises no
 // rule, since unkeyed would switch the origin's check off.
-func (c *Cache) Alerts() (all []alert.Alert) {
+func (c *Cache) unsharedAlerts() (all []alert.Alert) {
 	for _, u := range c.hints.unshared.Values() {
 		options := c.optionsOf(u.sample)
 		isSolved := len(slices.DeleteFunc(slices.Clone(u.parameters), options.unkeyed.Has)) == 0

@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"weir/proxy/diskspace"
 	"weir/proxy/filelock"
 	"weir/proxy/inherit"
+	"weir/proxy/outcome"
 )
 
 const (
@@ -46,6 +48,8 @@ type Disk struct {
 	stubs    *diskStubIndex              // objects that are not in files
 	fs       fileSystem
 	backoff  diskBackoff
+	reads    outcome.DiskMeter
+	writes   outcome.DiskMeter
 	backlog  writeRetryBacklog
 	tempTag  string                    // identifies this process's temporary files
 	found    func(MetadataRecord, int) // see Run
@@ -360,3 +364,6 @@ func (d *Disk) locked(f func()) {
 	defer d.mu.Unlock()
 	f()
 }
+
+// Slowness describes the recent reads or writes if they were slow, and otherwise returns "".
+func (d *Disk) Slowness() string { return cmp.Or(d.reads.Problem("reads"), d.writes.Problem("writes")) }

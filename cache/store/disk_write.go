@@ -194,6 +194,7 @@ func (d *Disk) unreserve(f *chunkFile, weight int64) {
 
 // create writes a cache file under a temporary name and renames it.
 func (d *Disk) create(h *fileHeader, head, body []byte) error {
+	defer d.writes.End(d.writes.Begin())
 	name := d.path(chunkFileID{h.id, h.n})
 	temp := d.tempName(name)
 	f, err := d.createWithDir(temp)

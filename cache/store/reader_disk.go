@@ -47,6 +47,8 @@ func (o *Object) attachLoaded(n int, c *Chunk) {
 
 // readFromDisk either opens the file of chunk n at the object offset off, or reads it into a new chunk.
 func (o *Object) readFromDisk(n int, off, want int64, m *BaseMetadata) (p ReadResult, c *Chunk, err error) {
+	reads := &o.tiers.Disk.reads
+	defer reads.End(reads.Begin())
 	length := m.ChunkLen(n)
 	if length > maxLoadSize {
 		if p, err = o.openChunk(n, off, want, m); !errors.Is(err, ErrUnverified) {
