@@ -40,7 +40,7 @@ var (
 //	PUT, DELETE /drain   starts or stops failing the readiness check
 //
 // Viewers are listed newest first, and streams by their number of viewers. ?connected=true leaves out the HTTP viewers
-// that are between two requests, and ?publishers=false the slots of publishers.
+// that are between two requests, and ?publishers=false the slots of publishers. ?token_id selects by token.
 func (g *Gate) routeViewers(mux *http.ServeMux) {
 	mux.HandleFunc("GET /viewers", g.listViewers)
 	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
@@ -56,7 +56,8 @@ func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
 	limit, err := parseLimit(r)
 	q := r.URL.Query()
 	want := viewerFilter{
-		user: q.Get("user"), isConnected: q.Get("connected") == "true", omitsPublishers: q.Get("publishers") == "false",
+		user: q.Get("user"), tokenID: q.Get("token_id"),
+		isConnected: q.Get("connected") == "true", omitsPublishers: q.Get("publishers") == "false",
 	}
 	if a := q.Get("address"); a != "" && err == nil {
 		if want.prefix, err = parsePrefix(a); err != nil {

@@ -370,7 +370,7 @@ func (g *Gate) Offend(a netip.Addr, r proxy.Reason) {
 func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	id := viewerIdentity{client: addresses.Client(v.Addr.Addr()), stream: v.Path, subject: v.Subject, class: v.Class}
 	if c, ok := v.Grant.(*credentials.Grant); ok {
-		id.max = c.Max
+		id.max, id.token = c.Max, tokenRef{c.TokenID, c.Until.Unix()}
 	}
 	if v.Publish { // it is no viewer of its stream, which may have reached -admission.per-stream
 		id.stream = v.LoggedPath() + publisherSuffix

@@ -25,13 +25,16 @@ type viewerStatus struct {
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
 
-	UserAgent string `json:"user_agent,omitempty"`
+	UserAgent  string    `json:"user_agent,omitempty"`
+	TokenID    string    `json:"token_id,omitempty"`
+	TokenUntil time.Time `json:"token_until,omitzero"`
 }
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
 func (v *viewerSlot) status() viewerStatus {
 	return viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream,
-		Protocol: v.protocol, Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent}
+		Protocol: v.protocol, Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent,
+		TokenID: v.token.id, TokenUntil: v.token.expiry()}
 }
 
 func formatID(id uint64) string { return strconv.FormatUint(id, 36) }
@@ -42,10 +45,11 @@ func firstID(now time.Time) uint64 { return uint64(now.UnixMilli()) }
 
 // A viewerFilter selects the viewers that the admin API lists. The zero value matches all.
 type viewerFilter struct {
-	prefix netip.Prefix // the zero Prefix matches any address
-	user   string
-	path   string // matches this path and everything below it
-	before uint64 // if not 0, the list starts below this ID; the total ignores it
+	prefix  netip.Prefix // the zero Prefix matches any address
+	user    string
+	tokenID string
+	path    string // matches this path and everything below it
+	before  uint64 // if not 0, the list starts below this ID; the total ignores it
 
 	isConnected     bool // leaves out the HTTP viewers that are between two requests
 	omitsPublishers bool
@@ -53,6 +57,9 @@ type viewerFilter struct {
 
 func (f *viewerFilter) matches(p *viewerSlot) bool {
 	if f.omitsPublishers && strings.HasSuffix(p.stream, publisherSuffix) {
+		return false
+	}
+	if f.tokenID != "" && f.tokenID != p.token.id {
 		return false
 	}
 	return (!f.prefix.IsValid() || f.prefix.Contains(p.addr.Unmap().WithZone(""))) &&

@@ -53,6 +53,8 @@ type viewerIdentity struct {
 	class string
 	max  int           // the user's limit on concurrent viewers, from its credentials; 0 means none
 	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
+
+	token tokenRef // in a slot, that of the latest request; guarded like download
 }
 
 // streams returns the paths that share the viewer's per-stream limit.

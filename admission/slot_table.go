@@ -69,7 +69,7 @@ func (st *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated b
 		return nil, false
 	}
 	st.beginRequest(p)
-	p.playlist = p.playlist || id.playlist
+	p.playlist, p.token = p.playlist || id.playlist, id.token
 	return p, p.estimated
 }
 
@@ -100,7 +100,7 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 				return nil, err
 			}
 			st.beginRequest(p)
-			p.playlist = p.playlist || id.playlist
+			p.playlist, p.token = p.playlist || id.playlist, id.token
 			return p, nil
 		}
 	}

@@ -70,6 +70,20 @@ var errRevoked = &proxy.Refusal{
 	Reason: proxy.Forbidden, Detail: "the token has been revoked", Err: errors.New("token has been revoked"),
 }
 
+// A tokenRef has what is needed to revoke a token that has no record.
+type tokenRef struct {
+	id    string // empty for other credentials
+	until int64  // Unix time
+}
+
+func (t tokenRef) expiry() time.Time {
+	const year9999 = 253_370_764_800 // JSON has no later times
+	if t.id == "" {
+		return time.Time{}
+	}
+	return time.Unix(min(t.until, year9999), 0)
+}
+
 // tokenID returns the ID of the token that has authorized v, or "".
 func tokenID(v *proxy.Viewer) string {
 	if g, ok := v.Grant.(*credentials.Grant); ok {

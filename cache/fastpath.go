@@ -107,7 +107,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h.filled = o.TakeFilled()
 	c.touch(o, m, now)
 	c.noteAccepted(m, p.Viewer.Addr.Addr(), now)
-	c.metrics.hits.inc()
+	c.metrics.countHit(m.Status)
 	proxy.CountDelivery(h.ticket, proxy.CacheHit)
 	age := m.age(now)
 	b := append(append(h.buf[:0], text...), corsFields...)
@@ -220,7 +220,7 @@ func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastPathResponse) done(n int64) {
 	h.buf = h.Header // the front may have grown it
-	countSent(h.ticket, n, h.filled)
+	h.cache.metrics.countSent(h.ticket, n, h.filled, h.failed)
 	if h.failed {
 		h.ticket.Failed()
 	}

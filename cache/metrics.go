@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"net/http"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ type metrics struct {
 	hits, stale, misses, passed, originRequests, failures, aborted counter
 	stored, validated, prefetched, purged, restarts                counter
 	fromRAM, fromDisk, filled                                      counter
+	errorHits, errorBytes                                          counter // see Status
 }
 
 // A counter is an atomic count that both Prometheus and the status API read.
@@ -23,8 +25,20 @@ type counter struct{ atomic.Uint64 }
 func (n *counter) inc()        { n.Add(1) }
 func (n *counter) add(k int64) { n.Add(uint64(max(0, k))) }
 
-// countSent counts body bytes for a viewer, and the bytes that were fetched for them.
-func countSent(t proxy.Ticket, sent, filled int64) {
+// countHit counts a response from a fresh object with the given status.
+func (m *metrics) countHit(status int) {
+	m.hits.inc()
+	if status >= http.StatusBadRequest {
+		m.errorHits.inc()
+	}
+}
+
+// countSent counts body bytes for a viewer, and the bytes that were fetched for them. An error counts as fetched.
+func (m *metrics) countSent(t proxy.Ticket, sent, filled int64, isError bool) {
+	if isError {
+		m.errorBytes.add(sent - filled)
+		filled = sent
+	}
 	t.Sent(int(sent))
 	if meter, ok := t.(stream.CacheMeter); ok {
 		meter.CountCached(sent, filled)
@@ -89,11 +103,15 @@ type Status struct {
 	DiskUsed      proxy.Bytes `json:"disk_used"`
 	DiskLimit     proxy.Bytes `json:"disk_limit"`
 	Frozen        int         `json:"frozen_streams"`
+
+	ErrorHits  uint64 `json:"error_hits"`  // the Hits with an error status
+	ErrorBytes uint64 `json:"error_bytes"` // sent from cached errors, beyond those that were filled
 }
 
 // Status implements proxy.Part.
 func (c *Cache) Status() any {
 	s := Status{
+		ErrorHits: c.metrics.errorHits.Load(), ErrorBytes: c.metrics.errorBytes.Load(), // before Hits, which has more
 		Hits: c.metrics.hits.Load(), Stale: c.metrics.stale.Load(), Misses: c.metrics.misses.Load(),
 		Passed:      c.metrics.passed.Load(),
 		OriginAsked: c.metrics.originRequests.Load(), BytesFromRAM: c.metrics.fromRAM.Load(),

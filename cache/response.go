@@ -200,7 +200,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	case v.status.stale:
 		met.stale.inc()
 	default:
-		met.hits.inc()
+		met.countHit(m.Status)
 	}
 	proxy.CountDelivery(v.ticket, delivery)
 	if b.code >= http.StatusBadRequest {

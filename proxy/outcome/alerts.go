@@ -31,18 +31,25 @@ var failureHints = map[proxy.Reason]hint{
 
 var missingHint = hint{"the origin has the manifest, but none of its segments", "check the packager and its storage"}
 
-// ViewerAlerts returns an alert for each stream whose viewers fail or are refused at a limit. The edge has one only if
-// no stream explains its count.
-func (r *Recorder) ViewerAlerts() (all []alert.Alert) {
-	findings := r.symptoms.findings()
-	var isExplained [numSymptoms]bool
+// ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail without a known cause.
+// The edge as a whole has one only if no stream accounts for it.
+func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []alert.Alert) {
+	var edge []finding
+	var isAccounted [numSymptoms]bool
+	findings, watched := r.symptoms.findings()
+	isAccounted[failing] = slices.ContainsFunc(watched, hasKnownCause)
 	for _, f := range findings {
-		if f.stream != wholeEdge {
-			isExplained[f.symptom] = true
+		if f.stream == wholeEdge {
+			edge = append(edge, f)
+			continue
+		}
+		isAccounted[f.symptom] = true
+		if f.symptom == limited || !hasKnownCause(f.stream) {
+			all = append(all, f.alert())
 		}
 	}
-	for _, f := range findings {
-		if f.stream != wholeEdge || !isExplained[f.symptom] {
+	for _, f := range edge {
+		if !isAccounted[f.symptom] {
 			all = append(all, f.alert())
 		}
 	}

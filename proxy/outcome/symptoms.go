@@ -197,8 +197,8 @@ type finding struct {
 	failureCount
 }
 
-// findings returns the current symptoms, and stops watching the streams that no longer have failures.
-func (m *symptomMonitor) findings() (all []finding) {
+// findings returns the current symptoms, and the streams that have any failures. It stops watching the others.
+func (m *symptomMonitor) findings() (all []finding, watched []string) {
 	now := time.Now()
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -217,10 +217,12 @@ func (m *symptomMonitor) findings() (all []finding) {
 		}
 		if failures == 0 {
 			delete(m.streams, stream)
+		} else {
+			watched = append(watched, stream)
 		}
 	}
 	m.isWatching.Store(len(m.streams) > 0)
-	return all
+	return all, watched
 }
 
 func (w *watchedStream) sum(now time.Time) (sum tally) {

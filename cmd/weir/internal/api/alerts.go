@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
@@ -127,6 +128,56 @@ func (s *Server) streamAlerts() (all []Alert) {
 	}
 	for cause, alerts := range byCause {
 		all = append(all, mergeAlerts(cause.server, alerts))
+	}
+	return all
+}
+
+// maxSeparateAlerts is how many streams get an alert each if their viewers suffer for one reason.
+const maxSeparateAlerts = 3
+
+// viewerAlerts returns the alerts on what viewers get. A stream's own failure or media problem already explains why its
+// viewers fail.
+func (s *Server) viewerAlerts() (all []Alert) {
+	byReason, explained := map[string][]Alert{}, sync.OnceValue(s.troubledStreams)
+	for _, a := range s.cfg.Outcomes.ViewerAlerts(func(path string) bool { return explained()[path] }) {
+		byReason[a.Reason] = append(byReason[a.Reason], a)
+	}
+	for _, alerts := range byReason {
+		if len(alerts) > maxSeparateAlerts {
+			alerts = []Alert{mergeAlerts("", alerts)}
+		}
+		all = append(all, alerts...)
+	}
+	return all
+}
+
+// troubledStreams returns the paths that streamAlerts covers.
+func (s *Server) troubledStreams() map[string]bool {
+	paths := map[string]bool{}
+	for path, status := range s.states.Active() {
+		paths[path] = status.State == stream.Failed
+	}
+	for _, r := range s.running() {
+		if r.Status.State == stream.Failed || r.Problem != "" {
+			paths[r.Path] = true
+		}
+	}
+	return paths
+}
+
+// reasonViewersFail is the reason of a stream that has failed only by what its viewers get.
+const reasonViewersFail stream.FailureReason = "viewers_fail"
+
+// failingStreams returns the status of the streams whose viewers fail, by path.
+func (s *Server) failingStreams() map[string]stream.Status {
+	all := map[string]stream.Status{}
+	for _, a := range s.cfg.Outcomes.ViewerAlerts(func(string) bool { return false }) {
+		if a.Kind == alert.ViewersFailing && a.Path != "" {
+			all[a.Path] = stream.Status{
+				State: stream.Failed, Reason: reasonViewersFail, Since: a.Since,
+				LastError: a.Message, LastErrorAt: a.Since,
+			}
+		}
 	}
 	return all
 }

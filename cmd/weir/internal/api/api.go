@@ -28,6 +28,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
+	"weir/proxy/outcome"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
 	"weir/splitter"
@@ -44,6 +45,7 @@ type Config struct {
 	Admin     *admin.Admin
 	Parts     []admin.NamedPart
 	Gate      *admission.Gate
+	Outcomes  *outcome.Recorder
 	Balancer  *passthrough.Balancer
 	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
 	Bans      BanStore         // nil if Cluster is
@@ -91,7 +93,7 @@ func New(cfg Config) *Server {
 		tests: make(chan struct{}, maxSourceTests), channels: cfg.VOD.LinearChannels(),
 		alerts: newAlertGauges(cfg.Metrics),
 	}
-	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts)
+	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts, s.viewerAlerts, cfg.Outcomes.BalancerAlerts)
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.splitter, _ = s.part("splitter").(*splitter.Splitter)
 	mux := http.NewServeMux()
@@ -155,6 +157,7 @@ func (s *Server) routes() map[string]handler {
 		"GET /config":               returning(s.config),
 		"POST /config/reload":       returning(s.reload),
 		"GET /cluster":              returning(s.cluster),
+		"GET /requests":             s.serveRequests,
 		"GET /events":               s.serveEvents,
 		"GET /events/recent":        returning(s.recentEvents),
 	}

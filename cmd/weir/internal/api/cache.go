@@ -16,6 +16,7 @@ type CacheStats struct {
 	Stale       uint64 `json:"stale"`
 	Misses      uint64 `json:"misses"`
 	Passed      uint64 `json:"passed"`
+	Errors      uint64 `json:"errors"` // served from the cache; they are no hits
 	Objects     int    `json:"objects"`
 	MemoryUsed  int64  `json:"memory_bytes"`
 	MemoryLimit int64  `json:"memory_limit_bytes"`
@@ -34,11 +35,17 @@ func (s *Server) cache(*http.Request) (CacheStats, error) {
 	}
 	c := part.Status().(cache.Status)
 	return CacheStats{
-		Hits: c.Hits, Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
+		Hits: c.Hits - c.ErrorHits, Errors: c.ErrorHits,
+		Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
 		MemoryUsed: int64(c.RAMUsed), MemoryLimit: int64(c.RAMLimit),
 		DiskUsed: int64(c.DiskUsed), DiskLimit: int64(c.DiskLimit),
-		HitRatio: hitRatio(int64(c.BytesFromRAM+c.BytesFromDisk), int64(c.BytesFilled)),
+		HitRatio: hitRatio(cacheBytes(c)),
 	}, nil
+}
+
+// cacheBytes returns the arguments of hitRatio. Each error counts as fetched, so that an outage yields no hits.
+func cacheBytes(c cache.Status) (sent, filled int64) {
+	return int64(c.BytesFromRAM + c.BytesFromDisk), int64(c.BytesFilled + c.ErrorBytes)
 }
 
 func (s *Server) listObjects(r *http.Request) (page ListPage[purge.Object], err error) {

@@ -32,12 +32,18 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) error {
 
 	message := fmt.Sprintf("retry: 2000\nid: %d\n\n", events.LastID()) // lets a client resume before its first event
 	for r.Method != http.MethodHead && r.Context().Err() == nil {
-		if _, err := w.Write([]byte(message)); err != nil || http.NewResponseController(w).Flush() != nil {
+		if !send(w, []byte(message)) {
 			break
 		}
 		message = nextMessage(r.Context(), events)
 	}
 	return nil
+}
+
+// send writes a part of an endless response, and reports whether the client is still connected.
+func send(w http.ResponseWriter, b []byte) bool {
+	_, err := w.Write(b)
+	return err == nil && http.NewResponseController(w).Flush() == nil
 }
 
 // nextMessage waits for the next event, and returns it in the format of server-sent events, or else a heartbeat.

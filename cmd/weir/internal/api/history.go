@@ -26,6 +26,7 @@ type LoadSample struct {
 	BitrateOut    int64     `json:"out_bits_per_second"`
 	BitrateSpared int64     `json:"spared_bits_per_second"` // what the origins did not have to send
 	LiveStreams   int       `json:"live_streams"`
+	FailureRate   float64   `json:"failures_per_second"`       // of viewers, including refusals at a limit
 	CacheHitRatio *float64  `json:"cache_hit_ratio,omitempty"` // nil without cacheable requests
 	CPUCores      *float64  `json:"cpu_cores,omitempty"`       // nil in the first sample
 	MemoryBytes   int64     `json:"memory_bytes"`
@@ -69,6 +70,7 @@ func (l *loadSampleLog) latest() *LoadSample {
 type cumulativeLoadCounters struct {
 	at           time.Time
 	cpuSeconds   float64
+	failures     uint64
 	sent, filled int64 // bytes of the cache
 }
 
@@ -88,14 +90,16 @@ func (s *Server) Run(ctx context.Context) {
 
 // addStreams adds the figures of the live streams. All viewers of a feed but one are spared from its origin.
 func (s *Server) addStreams(sample *LoadSample) {
-	live, audiences := s.liveStreams(), s.cfg.Gate.Audiences()
-	sample.LiveStreams = len(live)
+	audiences, failing := s.cfg.Gate.Audiences(), s.failingStreams()
 	for _, p := range s.proxiedStreams() {
-		if p.status().State == stream.Live {
+		if p.status().State == stream.Live && failing[p.path].State != stream.Failed {
 			sample.LiveStreams++
 		}
 	}
-	for _, r := range live {
+	for _, r := range s.liveStreams() {
+		if failing[r.String()].State != stream.Failed {
+			sample.LiveStreams++
+		}
 		a := audiences[r.String()]
 		sample.BitrateSpared += int64(a.Egress - a.MaxEgress)
 	}
@@ -107,16 +111,17 @@ func (s *Server) liveStreams() []stream.ActiveStream {
 
 // sample measures the load since last, and updates last.
 func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
-	now := cumulativeLoadCounters{at: time.Now()}
+	now := cumulativeLoadCounters{at: time.Now(), failures: s.cfg.Outcomes.Failures()}
 	sample := LoadSample{Time: now.at.UTC().Truncate(time.Second)}
 	sample.Viewers, sample.BitrateOut = s.audience()
 	now.cpuSeconds, sample.MemoryBytes = s.resourceUsage()
 	if !last.at.IsZero() {
+		sample.FailureRate = float64(now.failures-last.failures) / sampleInterval.Seconds()
 		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
 	}
 	if part := s.part("cache"); part != nil {
 		c := part.Status().(cache.Status)
-		now.sent, now.filled = int64(c.BytesFromRAM+c.BytesFromDisk), int64(c.BytesFilled)
+		now.sent, now.filled = cacheBytes(c)
 		sent, filled := now.sent-last.sent, now.filled-last.filled
 		sample.BitrateSpared = 8 * max(sent-filled, 0) / int64(sampleInterval/time.Second)
 		sample.CacheHitRatio = hitRatio(sent, filled)

@@ -641,6 +641,24 @@ paths:
           description: The cluster, which has no nodes unless it is enabled
           content: {application/json: {schema: {$ref: "#/components/schemas/Cluster"}}}
         default: *problem
+  /requests:
+    get:
+      operationId: followRequests
+      summary: The latest errors of this edge, and then each request or session as it ends
+      description: >-
+        Each line is JSON as in the access log, or `{"lost": N}` if the client has read too slowly, or empty.
+      parameters:
+        - {name: path, in: query, schema: {type: string}, description: A prefix.}
+        - {name: client, in: query, schema: {type: string}, description: An address or a CIDR prefix.}
+        - {name: origin, in: query, schema: {type: string}, description: The name of an origin or a peer.}
+        - name: result
+          in: query
+          schema: {type: array, items: {type: string, enum: [served, canceled, rejected, limited, failed]}}
+        - {name: latest, in: query, schema: {type: boolean, default: true}, description: Start with the latest errors.}
+        - {name: follow, in: query, schema: {type: boolean, default: true}, description: Wait for new requests.}
+      responses:
+        "200": {description: Lines of JSON, content: {application/jsonl: {schema: {type: string}}}}
+        default: *problem
   /events:
     get:
       operationId: streamEvents
@@ -706,7 +724,7 @@ components:
         means not pulled, and not known to fail.
     Reason:
       type: string
-      enum: [unreachable, auth_failed, not_found, refused, no_media, unsupported_codec]
+      enum: [unreachable, auth_failed, not_found, refused, no_media, unsupported_codec, viewers_fail]
       description: Why the state is `failed`.
     Status:
       type: object
@@ -910,6 +928,8 @@ components:
         path: *text
         protocol: {type: string, enum: [rtsp, http, webrtc, rtmp, srt]}
         user_agent: {type: string, description: The first 160 bytes.}
+        token_id: {type: string, description: "Of its signed link or JWT, for `revokeToken`."}
+        token_until: *time
         since: *time
         sent_bytes: *count
     Token:
@@ -1026,6 +1046,14 @@ components:
         failures: *count
         last_error: *text
         last_error_at: *time
+        recent:
+          type: object
+          description: This edge's requests to it in the last 25 seconds.
+          required: [requests, failures]
+          properties:
+            requests: *count
+            failures: {<<: *count, description: "Those with a server error, 429 or no response."}
+            first_byte_seconds: {type: number, description: The mean time until the response header.}
     Timeshift:
       type: object
       required: [path, window_s, ranges, bytes, recording]
@@ -1064,6 +1092,7 @@ components:
         hits: *count
         stale: *count
         misses: *count
+        errors: {<<: *count, description: Requests that got a cached error. They are no hits.}
         passed: {<<: *count, description: Requests that cannot be cached.}
         hit_ratio: {type: number, description: "The share of the sent bytes that needed no fetch, from 0 to 1."}
         objects: *count
@@ -1174,6 +1203,7 @@ components:
         viewers: *count
         out_bits_per_second: *count
         live_streams: *count
+        failures_per_second: {type: number, description: "Viewers' requests that failed, or were refused at a limit."}
         spared_bits_per_second: {type: integer, description: What viewers got without the origins sending it.}
         cache_hit_ratio: {type: number, description: "By bytes, from 0 to 1. Absent if the cache has sent none."}
         cpu_cores: {type: number, description: Absent in the first sample.}
@@ -1239,7 +1269,7 @@ components:
         error: *text
         since: *time
         server: {type: string, description: Several streams or pushes fail there for one cause. `path` is the first.}
-        streams: {type: integer, description: How many those are.}
+        streams: {type: integer, description: How many streams or pushes share the alert.}
         paths: {type: array, items: *text, description: The first 100 of them.}
         ladder: {type: string, description: The ladder of which `path` is a member.}
     Cluster:

@@ -3,6 +3,8 @@ package api
 import (
 	"net/http"
 	"time"
+
+	"weir/proxy/outcome"
 )
 
 // An Origin is one address of an origin server.
@@ -25,6 +27,8 @@ type Origin struct {
 	Failures    uint64    `json:"failures"`
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
+
+	Recent outcome.OriginResults `json:"recent"`
 }
 
 func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
@@ -35,7 +39,7 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 			State: o.State, Reason: o.Reason, Since: o.Since,
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
-			Full: o.Full, Streams: o.Streams,
+			Full: o.Full, Streams: o.Streams, Recent: o.Recent,
 		})
 	}
 	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })

@@ -76,6 +76,12 @@ func (s *Server) newCatalog() streamCatalog {
 		c.running[path] = stream.ActiveStream{Key: stream.Key{Path: path}, Status: p.status(), Stats: p.stats}
 		others = append(others, path)
 	}
+	for path, status := range s.failingStreams() {
+		if r, ok := c.running[path]; ok && r.Status.State != stream.Failed {
+			r.Status = status
+			c.running[path] = r
+		}
+	}
 	for _, path := range c.ladders { // one without viewers has no feed, but is live if a member is
 		_, members := s.ladderOf(path)
 		if i := slices.IndexFunc(members, func(m string) bool { return c.state(m) == stream.Live }); i >= 0 {

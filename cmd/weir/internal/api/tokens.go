@@ -116,20 +116,38 @@ func publishURLs(t IssuedToken) map[string]string {
 	return urls
 }
 
-// revokeToken takes the ID of a recorded token, or any signed token or JWT itself.
-func (s *Server) revokeToken(r *http.Request) (err error) {
+// revokeToken takes the ID of a token that is recorded or in use, or any signed token or JWT itself.
+func (s *Server) revokeToken(r *http.Request) error {
+	t, ok := s.findToken(r, r.PathValue("id"))
+	if !ok {
+		return problem.New(http.StatusNotFound,
+			"this is neither the ID of a listed token or of a viewer's, nor a token that this edge accepts")
+	}
 	s.editing.Lock()
 	defer s.editing.Unlock()
-	t, isKnown := s.cfg.Gate.Tokens()[r.PathValue("id")]
-	if !isKnown {
-		t, err = s.cfg.Gate.DescribeToken(r.PathValue("id"))
-		if err != nil {
-			return problem.New(http.StatusNotFound,
-				"this is neither the ID of a listed token, nor a token that this edge accepts")
-		}
-	}
 	t.Revoked = true
 	return s.recordToken(t)
+}
+
+func (s *Server) findToken(r *http.Request, id string) (t admission.TokenRecord, ok bool) {
+	if t, ok := s.cfg.Gate.Tokens()[id]; ok {
+		return t, true
+	}
+	if t, err := s.cfg.Gate.DescribeToken(id); err == nil {
+		return t, true
+	}
+	query := url.Values{"token_id": {id}, "limit": {"1"}}
+	lists, _, _ := askEdges[edgeViewers](s, r, toAll(http.MethodGet, "/admission/viewers", query))
+	for _, list := range lists {
+		for _, v := range list.Viewers {
+			if v.TokenID == id { // older edges ignore the filter
+				path, isPublisher := strings.CutSuffix(v.Path, "/(publisher)")
+				t = admission.TokenRecord{ID: id, Path: path, User: v.User, Publish: isPublisher, Until: v.TokenUntil}
+				return t, true
+			}
+		}
+	}
+	return t, false
 }
 
 func (s *Server) recordToken(t admission.TokenRecord) error {

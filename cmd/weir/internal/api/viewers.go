@@ -21,6 +21,9 @@ type Viewer struct {
 	UserAgent string    `json:"user_agent,omitempty"`
 	Since     time.Time `json:"since"`
 	SentBytes int64     `json:"sent_bytes"`
+
+	TokenID    string    `json:"token_id,omitempty"`
+	TokenUntil time.Time `json:"token_until,omitzero"`
 }
 
 // An edgeViewers is a page of one edge's viewers, newest first.

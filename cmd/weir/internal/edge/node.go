@@ -247,7 +247,7 @@ func (n *Node) addAdmin(
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
-		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load,
+		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load, Outcomes: n.outcomes,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
@@ -258,7 +258,7 @@ func (n *Node) addAdmin(
 		cfg.Cluster, cfg.Bans = n.Peers, sharedBans{n.shared}
 	}
 	n.api = api.New(cfg)
-	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts)
+	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}

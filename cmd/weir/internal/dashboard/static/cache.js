@@ -23,6 +23,7 @@ function tiles(cache) {
   return [
     tile('Hit ratio since the start', 'hit_ratio' in cache ? formatPercent(cache.hit_ratio) : '–', 'of the bytes'),
     tile('Hits', formatCount(hits), `${formatCount(cache.stale)} stale`),
+    tile('Cached errors', formatCount(cache.errors), 'sent'),
     tile('Misses', formatCount(cache.misses), `${formatCount(cache.passed)} passed`),
     tile('Objects', formatCount(cache.objects)),
     usage('Memory', cache.memory_bytes, cache.memory_limit_bytes),

@@ -14,6 +14,8 @@ const shorten = text => text.replace(/ (.?)(i?B|bit\/s)/, '$1').replace(' ', '')
 // height of the axis.
 const metrics = [
   {title: 'Viewers', field: 'viewers', now: node => node.viewers, format: formatCount, color: 'accent', top: 2},
+  {title: 'Failed requests', field: 'failures_per_second', format: formatCount, color: 'bad', top: 2,
+    note: () => 'per second'},
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
   {title: 'Origins spared', field: 'spared_bits_per_second', format: formatBitrate, color: 'good', top: 1e6},

@@ -2,7 +2,7 @@
 
 import {at, request} from './api.js';
 import {listTable} from './table.js';
-import {badge} from './ui.js';
+import {badge, el} from './ui.js';
 import {actionButton, formatCount, formatPercent, formatSince, hiddenHeading} from './widgets.js';
 
 const tones = {up: 'good', idle: 'muted', ejected: 'warn', down: 'bad'};
@@ -15,6 +15,14 @@ const drainButton = ({name, draining}) => actionButton(draining ? 'Resume' : 'Dr
 
 const count = (title, field) => ({title, kind: 'number', cell: origin => formatCount(origin[field])});
 
+// isFailing is true for an origin that fails most requests, even if it passes its health checks.
+const isFailing = ({recent}) => recent.failures >= 3 && 2 * recent.failures > recent.requests;
+
+const recentErrors = ({recent: {failures, requests}}) =>
+  requests > 0 && el(failures ? 'span.bad' : 'span', `${formatCount(failures)} of ${formatCount(requests)}`);
+
+const formatLatency = seconds => `${formatCount(Number((1000 * seconds).toPrecision(2)))} ms`;
+
 const maxListed = 20;
 
 const listStreams = paths => paths.slice(0, maxListed).join(', ') +
@@ -24,20 +32,23 @@ export function originsView() {
   const {content, refresh} = listTable({
     title: 'Origins', operation: 'origins', key: o => `${o.scheme} ${o.name}`,
     empty: 'This edge has no -origin. Cameras and other sources are listed as streams.',
-    rowClass: o => o.state === 'down' ? 'failed' : '',
+    rowClass: o => o.state === 'down' || isFailing(o) ? 'failed' : '',
     columns: [
       {title: 'Origin', cell: o => `${o.scheme}://${o.name}`},
       {title: 'State', isUnlabeled: true,
-        cell: o => [badge(tones[o.state], o.state), o.draining && [' ', badge('warn', 'draining')],
-          o.full && [' ', badge('warn', 'full')]]},
+        cell: o => [o.state === 'up' && isFailing(o) ? badge('bad', 'failing') : badge(tones[o.state], o.state),
+          o.draining && [' ', badge('warn', 'draining')], o.full && [' ', badge('warn', 'full')]]},
       {title: 'Since', cell: o => o.since && formatSince(o.since).replace('since ', '')},
       {title: 'Paths', cell: o => o.pools?.join(', ')},
       {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
       count('Weight', 'weight'),
       count('Sessions', 'sessions'),
       {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},
+      {title: 'Errors in 25 s', kind: 'number', cell: recentErrors},
+      {title: 'First byte', kind: 'number',
+        cell: o => o.recent.first_byte_seconds && formatLatency(o.recent.first_byte_seconds)},
       count('Connects', 'dials'),
-      count('Failures', 'failures'),
+      count('Failed connects', 'failures'),
       {title: 'Last error', kind: 'wide', cell: o => o.reason ?? o.last_error},
       {title: 'Actions', kind: 'actions', cell: drainButton},
     ],

@@ -39,6 +39,7 @@ function problems() {
   function subject(alert) {
     if (alert.server && alert.push) return el('a', {href: link('pushes')}, 'Pushes');
     if (alert.server) return el('a', {href: link('', {state: 'failed', q: alert.server})}, alert.server);
+    if (alert.streams) return el('span', streamLink(alert), ' and others');
     if (alert.path) return streamLink(alert);
     if (alert.origin) return el('a', {href: link('origins')}, `Origin ${alert.origin}`);
     return el('a', {href: link('edge')}, 'This edge');

@@ -47,7 +47,7 @@ const tokenPattern = /eyJ[\w-]+\.[\w-]+\.[\w-]{43,}|[\w-]{20,}\.[\w-]{43}/;
 
 const kindOf = token => token.publish ? 'publishing key' : 'signed link';
 
-const revoke = id => ({
+export const revoke = id => ({
   question: 'Revoke it, and disconnect all that use it? This cannot be undone.', done: 'Revoked.',
   run: () => request('DELETE', at('tokens', id)),
 });

@@ -1,6 +1,7 @@
 // The view of viewers and bans.
 
 import {at, request} from './api.js';
+import {revoke} from './share.js';
 import {listTable} from './table.js';
 import {el, formatBytes} from './ui.js';
 import {act, actionButton, formatAge, formatTime, hiddenHeading, inlineForm, textInput} from './widgets.js';
@@ -22,13 +23,15 @@ export const viewerTable = (params, options) => listTable({
   columns: [
     {title: 'Address', cell: v => v.address},
     {title: 'User', cell: v => v.user},
+    {title: 'Token', cell: v => v.token_id && el('code', v.token_id)},
     {title: 'Stream', isUnlabeled: true, cell: v => v.path},
     {title: 'Protocol', isUnlabeled: true, cell: v => v.protocol.toUpperCase()},
     {title: 'Duration', kind: 'number', cell: v => formatAge(v.since)},
     {title: 'Sent', kind: 'number', cell: v => formatBytes(v.sent_bytes)},
     {title: 'User agent', kind: 'wide', isUnlabeled: true, cell: v => v.user_agent && el('span.muted', v.user_agent)},
     {title: 'Actions', kind: 'actions',
-      cell: v => [actionButton('Disconnect', disconnect(v)), actionButton('Ban', ban(v.address))]},
+      cell: v => [actionButton('Disconnect', disconnect(v)), actionButton('Ban', ban(v.address)),
+        v.token_id && actionButton('Revoke', revoke(v.token_id))]},
   ],
 });
 
