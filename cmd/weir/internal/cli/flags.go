@@ -161,7 +161,7 @@ func editDistance(a, b string) int {
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)
-	fs.VisitAll(func(f *flag.Flag) {
+	visitSettings(fs, func(f *flag.Flag) {
 		for _, name := range spellings(f.Name) {
 			value := os.Getenv(envName(name))
 			if value == "" || slices.Contains(given, f.Name) {
@@ -173,6 +173,27 @@ func readEnv(fs *flag.FlagSet) error {
 		}
 	})
 	return errors.Join(errs...)
+}
+
+// An Argument is a flag that only the command line sets, because its name means something else in an edge's
+// environment and configuration file.
+type Argument string
+
+// Set implements flag.Value.
+func (a *Argument) Set(s string) error {
+	*a = Argument(s)
+	return nil
+}
+
+func (a *Argument) String() string { return string(*a) }
+
+// visitSettings visits the flags that the environment and the configuration file may set.
+func visitSettings(fs *flag.FlagSet, visit func(*flag.Flag)) {
+	fs.VisitAll(func(f *flag.Flag) {
+		if _, ok := f.Value.(*Argument); !ok {
+			visit(f)
+		}
+	})
 }
 
 // setFlags returns the names of the flags that have been set.

@@ -1,5 +1,5 @@
-// Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, drain, purge,
-// reload, upgrade, and the -drain and -ready flags of agent.
+// Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, alerts, tail,
+// drain, purge, reload, upgrade, and the -drain and -ready flags of agent.
 package ctl
 
 import (
@@ -11,6 +11,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -61,29 +62,54 @@ func (e notFoundError) Error() string { return string(e) }
 
 // do sends r and decodes the JSON response into result.
 func (c *adminClient) do(ctx context.Context, r adminRequest, result any) error {
+	return c.call(ctx, r, c.timeout, func(res *http.Response) error { return c.decode(res, r, result) })
+}
+
+// open sends r, and returns the body of a response that may never end.
+func (c *adminClient) open(ctx context.Context, r adminRequest) (body io.ReadCloser, err error) {
+	err = c.call(ctx, r, 0, func(res *http.Response) error {
+		if res.StatusCode != http.StatusOK {
+			return cmp.Or(c.decode(res, r, nil), errUnexpectedResponse)
+		}
+		body = res.Body
+		return nil
+	})
+	return body, err
+}
+
+// call sends r, and passes the response to handle. timeout includes reading the body, and may be 0.
+func (c *adminClient) call(
+	ctx context.Context, r adminRequest, timeout time.Duration, handle func(*http.Response) error,
+) error {
 	base, err := cli.ParseServerURL("-admin", c.options.Addr)
 	if err != nil {
 		return err
 	}
-	if err := c.roundTrip(ctx, *base, r, result); err != nil {
+	res, err := c.send(ctx, *base, r, timeout)
+	if err == nil {
+		err = handle(res)
+	}
+	if err != nil {
 		return fmt.Errorf("admin API at %s: %w", proxy.Redact(base), err)
 	}
 	return nil
 }
 
-func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, result any) error {
+func (c *adminClient) send(
+	ctx context.Context, u url.URL, r adminRequest, timeout time.Duration,
+) (*http.Response, error) {
 	var body bytes.Buffer
 	if r.body != nil {
 		enc := json.NewEncoder(&body)
 		enc.SetEscapeHTML(false) // otherwise each "&" takes six bytes
 		if err := enc.Encode(r.body); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	u.Path, u.RawQuery = "/"+r.path, r.query.Encode()
 	req, err := http.NewRequestWithContext(ctx, r.method, u.String(), &body)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if r.body != nil {
 		req.Header.Set("Content-Type", "application/json")
@@ -93,14 +119,22 @@ func (c *adminClient) roundTrip(ctx context.Context, u url.URL, r adminRequest, 
 	}
 	// The token must reach only this server, so the client uses no proxy and follows no redirect.
 	client := http.Client{
-		Transport:     &http.Transport{DisableKeepAlives: true},
+		Transport: &http.Transport{
+			DisableKeepAlives: true, ResponseHeaderTimeout: c.timeout,
+			DialContext: (&net.Dialer{Timeout: c.timeout}).DialContext,
+		},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-		Timeout:       c.timeout,
+		Timeout:       timeout,
 	}
 	res, err := client.Do(req)
 	if err != nil {
-		return cli.WithDialHint(ctx, err, "is weir running, and is -admin right?")
+		return nil, cli.WithDialHint(ctx, err, "is weir running, and is -admin right?")
 	}
+	return res, nil
+}
+
+// decode reads the response to r into result, and closes it.
+func (c *adminClient) decode(res *http.Response, r adminRequest, result any) error {
 	defer res.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	if err != nil {

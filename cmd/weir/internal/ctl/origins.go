@@ -62,6 +62,9 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		if why != "" && !since.IsZero() {
 			why += ", for " + cli.FormatAge(time.Since(since))
 		}
+		if r := o.Recent; why == "" && r.Failures > 0 {
+			why = fmt.Sprintf("%d of the last %d requests failed", r.Failures, r.Requests)
+		}
 		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, firstOf(o.Pools)), state,
 			strconv.Itoa(o.Sessions),
 			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), cmp.Or(why, "-")})

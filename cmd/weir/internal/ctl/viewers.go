@@ -32,6 +32,7 @@ type listedViewer struct {
 	Protocol string    `json:"protocol"`
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
+	TokenID  string    `json:"token_id,omitempty"`
 }
 
 // A viewersCommand is one run of weir viewers.
