@@ -27,6 +27,7 @@ func TestMonitoringUsesExistingMetrics(t *testing.T) {
 		found := 0
 		for _, expr := range regexp.MustCompile(form).FindAllStringSubmatch(string(text), -1) {
 			for _, name := range regexp.MustCompile(`\bweir_\w+`).FindAllString(expr[1], -1) {
+				name = strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count") // of a histogram
 				if found++; !strings.Contains(string(manual), "| `"+name+"` |") {
 					t.Errorf("%s uses the unknown metric %s", file, name)
 				}
@@ -65,6 +66,17 @@ tests:
       - {series: 'weir_timeshift_lost_seconds_total{instance="b"}', values: '2x20'}
       - {series: 'weir_admission_refused_total{instance="a",reason="full"}', values: '0+5x20'}
       - {series: 'weir_admission_refused_total{instance="b",reason="unauthorized"}', values: '0+5x20'}
+      - {series: 'weir_viewer_results_total{instance="a",result="served",reason="none"}', values: '0+90x20'}
+      - {series: 'weir_viewer_results_total{instance="a",result="failed",reason="origin-status"}', values: '0+9x20'}
+      - {series: 'weir_viewer_results_total{instance="b",result="rejected",reason="not-found"}', values: '0+90x20'}
+      - {series: 'weir_passthrough_origin_results_total{origin="bad",result="failed",status="5xx"}', values: '0+9x20'}
+      - {series: 'weir_passthrough_origin_results_total{origin="far",result="served",status="2xx"}', values: '0+9x20'}
+      - {series: 'weir_passthrough_origin_first_byte_seconds_bucket{origin="far",le="1"}', values: '0+1x20'}
+      - {series: 'weir_passthrough_origin_first_byte_seconds_bucket{origin="far",le="5"}', values: '0+9x20'}
+      - {series: 'weir_passthrough_origin_first_byte_seconds_bucket{origin="far",le="+Inf"}', values: '0+9x20'}
+      - {series: 'weir_passthrough_origin_first_byte_seconds_count{origin="far"}', values: '0+9x20'}
+      - {series: 'weir_alerts_by_kind{instance="a",kind="disk_slow"}', values: '1x20'}
+      - {series: 'weir_alerts_by_kind{instance="b",kind="draining"}', values: '1x20'}
     promql_expr_test:
       - expr: count by (alertname, source, origin, instance) (ALERTS{alertstate="firing"})
         eval_time: 15m
@@ -77,6 +89,10 @@ tests:
           - {labels: '{alertname="CacheDiskFails",instance="a"}', value: 1}
           - {labels: '{alertname="TimeshiftGaps",instance="a"}', value: 1}
           - {labels: '{alertname="NoPlacesLeft",instance="a"}', value: 1}
+          - {labels: '{alertname="ViewersFail",instance="a"}', value: 1}
+          - {labels: '{alertname="OriginFails",origin="bad"}', value: 1}
+          - {labels: '{alertname="OriginSlow",origin="far"}', value: 1}
+          - {labels: '{alertname="EdgeHasProblem",instance="a"}', value: 1}
 `
 
 // promtool accepts the configuration, and the alerts fire as expected.

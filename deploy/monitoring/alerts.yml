@@ -63,3 +63,32 @@ groups:
         annotations:
           summary: "Edge {{ $labels.instance }} is at capacity and rejects viewers"
           description: "Add an edge, or raise -admission.viewers or -admission.bandwidth if the machine has spare capacity."
+      - alert: ViewersFail
+        expr: sum by (instance, reason) (rate(weir_viewer_results_total{result="failed"}[2m])) / on (instance) group_left sum by (instance) (rate(weir_viewer_results_total{result!="rejected"}[2m])) > 0.02
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests at {{ $labels.instance }} fail with {{ $labels.reason }}"
+          description: "weir alerts names the streams, and weir tail -failed shows the requests."
+      - alert: OriginFails
+        expr: sum by (origin) (rate(weir_passthrough_origin_results_total{result="failed",status!="none"}[2m])) / sum by (origin) (rate(weir_passthrough_origin_results_total[2m])) > 0.1
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Origin {{ $labels.origin }} responds to {{ $value | humanizePercentage }} of the requests with an error"
+          description: "Other origins may still hide that from viewers. Check its log."
+      - alert: OriginSlow
+        # The second condition leaves out cameras, which get few requests and may wait for a keyframe.
+        expr: histogram_quantile(0.9, sum by (origin, le) (rate(weir_passthrough_origin_first_byte_seconds_bucket[5m]))) > 1 and sum by (origin) (rate(weir_passthrough_origin_first_byte_seconds_count[5m])) > 0.1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Origin {{ $labels.origin }} takes over a second to begin a tenth of its responses"
+          description: "Check its load and the link to it."
+      - alert: EdgeHasProblem
+        expr: weir_alerts_by_kind{kind!~"draining|origin_down|stream_failed|publisher_refused"} > 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "Edge {{ $labels.instance }} reports {{ $labels.kind }}"
+          description: "weir alerts and the dashboard give the cause and the remedy."
