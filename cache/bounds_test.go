@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/cache/internal/hashlru"
+	"weir/cache/internal/originbody"
 	"weir/cache/rules"
 )
 
@@ -74,14 +75,14 @@ func TestPlaylistBuffersAreBounded(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		const short = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n"
-		long := short + strings.Repeat("#\n", smallBuffer)
+		long := short + strings.Repeat("#\n", originbody.SmallBuffer)
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveText(map[string]string{"/short.m3u8": short, "/long.m3u8": long}[req.URL.Path])(w, req)
 		})
-		r.buffering.Add(maxBuffering)
+		r.buffers.Used.Add(originbody.MaxBuffering)
 		r.expect(r.get("/short.m3u8"), 200, short, "stored")
 		r.expect(r.get("/long.m3u8"), 502, "*", "")
-		if n := r.buffering.Add(-maxBuffering); n != 0 {
+		if n := r.buffers.Used.Add(-originbody.MaxBuffering); n != 0 {
 			t.Errorf("%d bytes are still counted", n)
 		}
 		r.expect(r.get("/long.m3u8"), 200, long, "stored")

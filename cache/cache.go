@@ -15,7 +15,7 @@
 //     origin that does not respond.
 //   - Fill. On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. Package sharing decides
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
-//     fill_response.go stores the response or refreshes the cached object. joined_body.go joins 206 responses, and
+//     fill_response.go stores the response or refreshes the cached object. Package originbody reads its body, and
 //     broadcast.go distinguishes continuous streams from files.
 //   - Respond. response.go serves the object, cache_status.go writes Cache-Status, and package cors allows sites to
 //     read it. If the response cannot be shared, each request is proxied separately, as unsafe methods are
@@ -58,6 +58,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
 	"weir/cache/internal/purgelist"
 	"weir/cache/internal/sharing"
@@ -93,7 +94,7 @@ type Cache struct {
 	grants      *cors.Grants
 	purges      purgeState
 	fastPath    fastPathResponsePool
-	buffering   atomic.Int64 // see readAll
+	buffers     originbody.Buffers
 	silentUntil atomic.Int64 // in Unix nanoseconds; see silenceTTL
 	forward     *forward.Handler
 	background  *taskGroup

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/originbody"
 	"weir/cache/media"
 	"weir/proxy"
 )
@@ -42,8 +43,8 @@ func (v *viewerRequest) awaitGrant(scope cors.Scope) *cors.Grant {
 
 // fetchHeader sends req in the background context, and discards the response's body.
 func (c *Cache) fetchHeader(req *http.Request) (*http.Response, error) {
-	ctx, idle := withIdleTimeout(c.background.ctx, c.opt.Timeout)
-	defer idle.stop()
+	ctx, idle := originbody.WithIdleTimeout(c.background.ctx, c.opt.Timeout)
+	defer idle.Stop()
 	res, err := c.roundTrip(req.WithContext(ctx), nil)
 	if err == nil {
 		res.Body.Close() //nolint:errcheck // only the header matters

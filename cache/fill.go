@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/media"
 	"weir/cache/rules"
@@ -124,8 +125,8 @@ func (c *Cache) joinFill(
 func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
-	ctx, idle := withIdleTimeout(ctx, f.c.opt.Timeout)
-	defer idle.stop()
+	ctx, idle := originbody.WithIdleTimeout(ctx, f.c.opt.Timeout)
+	defer idle.Stop()
 	if f.renewByHead(ctx) {
 		return
 	}
@@ -137,12 +138,12 @@ func (f *cacheFill) run() {
 		if changed {
 			f.c.hints.changed.Add(f.request.Key.ID, struct{}{})
 		}
-		f.failOrServeStale(causeOf(ctx, err))
+		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return
 	}
 	f.noteRefusal(res)
 	if res, err = f.repeatWhileDenied(ctx, res); err != nil {
-		f.failOrServeStale(causeOf(ctx, err))
+		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return
 	}
 	defer res.Body.Close() //nolint:errcheck // read-only
@@ -155,7 +156,7 @@ func (f *cacheFill) run() {
 	f.result.status, f.result.isFailure = res.StatusCode, sharing.IsFailure(res)
 	f.result.retryAfter = throttleDelay(res)
 	t := &fillResponse{
-		cacheFill: f, ctx: ctx, res: res, body: idle.wrap(res.Body), idle: idle, requestTime: requested,
+		cacheFill: f, ctx: ctx, res: res, body: idle.Wrap(res.Body), idle: idle, requestTime: requested,
 		responseTime: time.Now(),
 	}
 	t.handle()

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
@@ -39,14 +40,17 @@ func (t *fillResponse) handleSlice() {
 		t.discardSlice(m, size)
 		return
 	}
-	body := t.joinRest(s, objectVersion{header: m.Header, size: size}, requested)
+	file := t.c.originFile(t.ctx, t.request)
+	file.Header, file.Size = m.Header, size
+	body := file.Continue(requested, t.res.Body, s.To) // the response may hold only a part
+	t.body = t.idle.Wrap(body)
 	defer body.Close() //nolint:errcheck // read-only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
 	b := &store.Fill{From: s.From, To: requested.To, Partial: true}
 	if s.From%m.Chunk != 0 { // a suffix range starts mid-chunk; skip to the next chunk boundary
 		skip := m.Chunk - s.From%m.Chunk
 		if _, err := io.CopyN(io.Discard, t.body, min(skip, requested.To-s.From)); err != nil {
-			t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
+			t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: originbody.CauseOf(t.ctx, err)})
 			return
 		}
 		b.From += skip
@@ -54,15 +58,6 @@ func (t *fillResponse) handleSlice() {
 	if !t.fillObject(m, b) { // the slice is not what any viewer requested
 		t.finish(outcomeBypass, t.markUncacheable)
 	}
-}
-
-// joinRest makes t.body deliver the whole wanted range, although the origin's 206 response may hold only the part s.
-// The remaining bytes are requested from the origin when they are read.
-func (t *fillResponse) joinRest(s rules.ByteRange, of objectVersion, wanted rules.ByteRange) *chainedRangeReader {
-	j := t.c.newJoinedBody(t.refetchRequest, of, wanted)
-	j.body, j.end = t.res.Body, s.To
-	t.body = t.idle.wrap(j)
-	return j
 }
 
 // discardSlice ends a fill whose 206 response cannot be cached as part of an object. The waiting viewers then fetch the
@@ -84,19 +79,14 @@ func (t *fillResponse) markUnsliceable(e *tableEntry) {
 	e.noSliceUntil = t.responseTime.Add(uncacheableTTL)
 }
 
-// refetchRequest returns an unconditional request for the same object.
-func (t *fillResponse) refetchRequest() *http.Request {
-	return t.request.httpRequest(t.c.withOwner(t.ctx, t.request))
-}
-
 // handleUnrequestedPartial handles a 206 response to a request without Range. It fetches the rest, so that a part is
 // never served as the whole.
 func (t *fillResponse) handleUnrequestedPartial() {
-	if err := t.c.completePartial(t.res, t.refetchRequest, t.idle.wrap); err != nil {
-		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
+	if err := t.c.originFile(t.ctx, t.request).CompleteChecked(t.res, &t.c.buffers, t.idle); err != nil {
+		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: originbody.CauseOf(t.ctx, err)})
 		return
 	}
 	defer t.res.Body.Close() //nolint:errcheck // read-only
-	t.body = t.idle.wrap(t.res.Body)
+	t.body = t.idle.Wrap(t.res.Body)
 	t.handleComplete()
 }

@@ -12,6 +12,7 @@ import (
 
 	"golang.org/x/net/http/httpguts"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
@@ -58,7 +59,7 @@ func (t *fillResponse) handleManifestSlice(m *objectMetadata, s rules.ByteRange,
 		return false
 	}
 	if m.Class == media.Other && s.From == 0 && !t.sniff().IsManifest() {
-		t.res.Body = readCloser{t.body, t.res.Body} // with the bytes that sniff has read
+		t.res.Body = originbody.ReadCloser{Reader: t.body, Closer: t.res.Body} // with the bytes that sniff has read
 		return false
 	}
 	if s.To-s.From != size {
@@ -66,7 +67,7 @@ func (t *fillResponse) handleManifestSlice(m *objectMetadata, s rules.ByteRange,
 		return true
 	}
 	t.slice = nil
-	convertTo200(t.res, size, t.res.Body)
+	originbody.ConvertTo200(t.res, size, t.res.Body)
 	t.handleComplete()
 	return true
 }
@@ -84,7 +85,7 @@ func (t *fillResponse) readPlaylist(m *objectMetadata) error {
 	if !cl.IsManifest() {
 		return nil
 	}
-	data, err := t.c.peek(&t.body, manifest.MaxSize+1)
+	data, err := t.c.buffers.Peek(&t.body, manifest.MaxSize+1)
 	if err != nil || len(data) > manifest.MaxSize {
 		return err
 	}
@@ -226,8 +227,8 @@ func (v *viewerRequest) peekManifest(res *http.Response) *media.PlaylistSummary 
 	body, rest := res.Body, io.Reader(res.Body)
 	timer := time.AfterFunc(v.c.opt.Timeout, func() { _ = body.Close() })
 	defer timer.Stop()
-	data, err := v.c.peek(&rest, manifest.MaxSize+1)
-	res.Body = readCloser{rest, body}
+	data, err := v.c.buffers.Peek(&rest, manifest.MaxSize+1)
+	res.Body = originbody.ReadCloser{Reader: rest, Closer: body}
 	text, isDecoded := manifest.Decode(data, res.Header.Get("Content-Encoding"))
 	if err != nil || !isDecoded {
 		return nil
@@ -250,6 +251,6 @@ func stripOwnHost(text []byte, site string) []byte {
 
 // sniff classifies the body by its first bytes without consuming them. A read error is deferred to the next reader.
 func (t *fillResponse) sniff() media.FileClass {
-	kind, _ := manifest.Recognize(func(n int) ([]byte, error) { return t.c.peek(&t.body, n) })
+	kind, _ := manifest.Recognize(func(n int) ([]byte, error) { return t.c.buffers.Peek(&t.body, n) })
 	return media.OfKind(kind)
 }

@@ -16,6 +16,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -31,7 +32,7 @@ type fillResponse struct {
 	ctx                       context.Context
 	res                       *http.Response
 	body                      io.Reader
-	idle                      *originIdleTimer
+	idle                      *originbody.IdleTimer
 	requestTime, responseTime time.Time
 	playlist                  *media.PlaylistSummary
 	data                      []byte // the buffered body of a playlist
@@ -127,7 +128,7 @@ func (t *fillResponse) handleComplete() {
 	}
 	m := t.newMeta()
 	if err := t.readPlaylist(m); err != nil {
-		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: causeOf(t.ctx, err)})
+		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: originbody.CauseOf(t.ctx, err)})
 		return
 	}
 	t.checkSelfReference(m)
@@ -359,7 +360,7 @@ func (t *fillResponse) handToLeader() {
 		return
 	}
 	if strings.HasPrefix(t.res.Header.Get("Content-Type"), "text/event-stream") {
-		t.idle.limit = 0 // an event stream may be idle for hours
+		t.idle.Limit = 0 // an event stream may be idle for hours
 	}
 	read := make(chan struct{})
 	t.res.Body = &leaderResponseBody{Reader: t.body, done: read}
@@ -405,7 +406,7 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 		return false
 	}
 	t.publish(o)
-	err := causeOf(t.ctx, b.Run(t.ctx, t.body))
+	err := originbody.CauseOf(t.ctx, b.Run(t.ctx, t.body))
 	isInterrupted := err != nil && !errors.Is(err, store.ErrAbandoned) && !errors.Is(err, store.ErrNoMemory)
 	if isInterrupted && m.Sliced && !b.Partial {
 		o.expire() // its slices stay, but the origin may have stopped because the file was replaced

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -57,18 +58,26 @@ func (c *Cache) readRange(
 	ctx context.Context, r sliceRequest, read func(context.Context, io.Reader) error,
 ) (err error) {
 	defer proxy.Recover(c.log, proxy.ScopeFill, func(e error) { err = e })
-	ctx, idle := withIdleTimeout(ctx, c.opt.Timeout)
-	defer idle.stop()
+	ctx, idle := originbody.WithIdleTimeout(ctx, c.opt.Timeout)
+	defer idle.Stop()
 	body := c.newRangeBody(ctx, r)
 	defer body.Close() //nolint:errcheck // read-only
-	return causeOf(ctx, read(ctx, idle.wrap(body)))
+	return originbody.CauseOf(ctx, read(ctx, idle.Wrap(body)))
 }
 
 // newRangeBody returns a reader for a range of a cached object. The origin request is sent on the first read.
-func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *chainedRangeReader {
+func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.RangeReader {
 	m, a := r.meta, c.newRefetchRequest(r.meta)
 	a.Client, a.trace = r.client, r.trace
-	request := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
-	version := objectVersion{header: m.Header, size: m.Size, hasUnkeyed: m.Query != m.keyedQuery()}
-	return c.newJoinedBody(request, version, rules.ByteRange{From: r.from, To: r.to})
+	file := c.originFile(ctx, a)
+	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery()
+	return file.Open(rules.ByteRange{From: r.from, To: r.to})
 }
+
+// originFile returns the file that a requests, without its version.
+func (c *Cache) originFile(ctx context.Context, a *fillRequest) originbody.File {
+	newRequest := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
+	return originbody.File{NewRequest: newRequest, Send: c.sendForSlice}
+}
+
+func (c *Cache) sendForSlice(req *http.Request) (*http.Response, error) { return c.roundTrip(req, nil) }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -66,7 +67,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	if v.isFromPeer() && res.StatusCode >= http.StatusBadRequest {
 		v.attempts.Report(res.Header)
 	}
-	c.completePrivatePartial(req, res)
+	if res.StatusCode == http.StatusPartialContent && req.Method == http.MethodGet && req.Header["Range"] == nil {
+		originbody.File{NewRequest: func() *http.Request { return req }, Send: c.sendForSlice}.Complete(res)
+	}
 	v.trackUnstoredPlaylist(res)
 	v.status.fwdStatus = res.StatusCode
 	res.Header["Cache-Status"] = v.status.append(res.Header["Cache-Status"], c.id)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/cache/internal/originbody"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -32,7 +33,8 @@ func (u *faultyUpstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	res, err := u.Upstream.RoundTrip(req)
 	if err == nil {
-		res.Body = readCloser{io.MultiReader(io.LimitReader(res.Body, u.after), panickingReader{}), res.Body}
+		body := io.MultiReader(io.LimitReader(res.Body, u.after), panickingReader{})
+		res.Body = originbody.ReadCloser{Reader: body, Closer: res.Body}
 	}
 	return res, err
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/originbody"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
@@ -300,7 +301,7 @@ func (v *viewerRequest) handleReadError(err error) (done bool) {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
-	if errors.Is(err, store.ErrNoMemory) || errors.Is(err, errNoSlice) {
+	if errors.Is(err, store.ErrNoMemory) || errors.Is(err, originbody.ErrNoSlice) {
 		v.forward("partial", nil)
 		return true
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
 )
@@ -93,7 +94,7 @@ func (f *cacheFill) renewByHead(ctx context.Context) bool {
 	req.Method = http.MethodHead
 	res, err := f.c.roundTrip(req, f.attempts)
 	if err != nil {
-		f.failOrServeStale(causeOf(ctx, err))
+		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return true
 	}
 	res.Body.Close() //nolint:errcheck // it is empty

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/originbody"
 	"weir/cache/store"
 )
 
@@ -131,21 +132,21 @@ func (w *bodyWriter) next(r *store.Reader) (p store.ReadResult, err error) {
 // sendUncached copies the gap at the reader's position from the origin to the viewer, so that a response that has begun
 // can complete without cache memory.
 func (w *bodyWriter) sendUncached(r *store.Reader) error {
-	ctx, idle := withIdleTimeout(w.req.Context(), w.c.opt.Timeout)
-	defer idle.stop()
+	ctx, idle := originbody.WithIdleTimeout(w.req.Context(), w.c.opt.Timeout)
+	defer idle.Stop()
 	gap := w.sliceRequest(w.object.meta.Load())
 	gap.from, gap.to = r.Detach()
 	body := w.c.newRangeBody(ctx, gap)
 	defer body.Close() //nolint:errcheck // read-only
 	b, sent := make([]byte, bypassBufferSize), int64(maxWrite)
-	for src := idle.wrap(body); ; {
+	for src := idle.Wrap(body); ; {
 		n, err := io.ReadAtLeast(src, b, 1)
 		if err == io.EOF {
 			r.Skip(gap.to)
 			return nil
 		}
 		if err != nil {
-			return causeOf(ctx, err)
+			return originbody.CauseOf(ctx, err)
 		}
 		if sent += int64(n); sent > maxWrite {
 			w.extendDeadline()

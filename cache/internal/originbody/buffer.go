@@ -1,4 +1,4 @@
-package cache
+package originbody
 
 import (
 	"bytes"
@@ -8,25 +8,28 @@ import (
 )
 
 const (
-	// maxBuffering bounds the bytes that all calls of readAll hold at once.
-	maxBuffering = 64 << 20
-	// smallBuffer is the size up to which readAll ignores maxBuffering, so that live playlists are always read.
-	smallBuffer = 64 << 10
+	// MaxBuffering bounds the bytes that all calls of readAll hold at once.
+	MaxBuffering = 64 << 20
+	// SmallBuffer is the size up to which readAll ignores MaxBuffering, so that live playlists are always read.
+	SmallBuffer = 64 << 10
 )
 
 var errBuffersFull = errors.New("too many large playlists or partial responses are being read at once")
 
+// Buffers bounds the bodies that are being read into memory. The zero value is ready for use.
+type Buffers struct{ Used atomic.Int64 }
+
 // readAll reads all of r into heap memory, outside the RAM tier. It fails with errBuffersFull if concurrent calls
-// together hold more than maxBuffering bytes.
-func (c *Cache) readAll(r io.Reader) ([]byte, error) {
-	counted := &countingReader{r: r, total: &c.buffering}
-	defer func() { c.buffering.Add(-counted.n) }()
+// together hold more than MaxBuffering bytes.
+func (b *Buffers) readAll(r io.Reader) ([]byte, error) {
+	counted := &countingReader{r: r, total: &b.Used}
+	defer func() { b.Used.Add(-counted.n) }()
 	return io.ReadAll(counted)
 }
 
-// peek returns the first n bytes of *body, or fewer at its end. It leaves them to be read again, with any read error.
-func (c *Cache) peek(body *io.Reader, n int) ([]byte, error) {
-	data, err := c.readAll(io.LimitReader(*body, int64(n)))
+// Peek returns the first n bytes of *body, or fewer at its end. It leaves them to be read again, with any read error.
+func (b *Buffers) Peek(body *io.Reader, n int) ([]byte, error) {
+	data, err := b.readAll(io.LimitReader(*body, int64(n)))
 	if err != nil && err != errBuffersFull {
 		*body = errorReader{err}
 	}
@@ -49,7 +52,7 @@ type countingReader struct {
 func (c *countingReader) Read(b []byte) (int, error) {
 	n, err := c.r.Read(b)
 	c.n += int64(n)
-	if c.total.Add(int64(n)) > maxBuffering && c.n > smallBuffer {
+	if c.total.Add(int64(n)) > MaxBuffering && c.n > SmallBuffer {
 		err = errBuffersFull
 	}
 	return n, err

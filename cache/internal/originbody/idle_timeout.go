@@ -1,0 +1,65 @@
+// Package originbody reads the bodies of an origin's responses for the cache: with an idle timeout, into bounded
+// buffers, and as one body from several 206 responses.
+package originbody
+
+import (
+	"context"
+	"io"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/forward"
+)
+
+// An IdleTimer cancels an origin request if the header, or any read of the body, takes too long. The timer does
+// not run between reads.
+type IdleTimer struct {
+	timer  *time.Timer
+	Limit  time.Duration // 0 disables the timeout for further reads
+	cancel context.CancelCauseFunc
+}
+
+// WithIdleTimeout returns a context that is canceled when the origin has sent nothing for limit. The caller must stop
+// the IdleTimer.
+func WithIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *IdleTimer) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(limit, func() { cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}) })
+	return ctx, &IdleTimer{timer, limit, cancel}
+}
+
+// Stop stops the timer and cancels the context, which the cache's long-lived context would otherwise retain.
+func (s *IdleTimer) Stop() {
+	s.timer.Stop()
+	s.cancel(nil)
+}
+
+// Wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
+// of the body r.
+func (s *IdleTimer) Wrap(r io.Reader) io.Reader {
+	s.timer.Stop()
+	if forward.IsBuffered(r) {
+		return r
+	}
+	return idleTimeoutReader{s, r}
+}
+
+type idleTimeoutReader struct {
+	*IdleTimer
+	r io.Reader
+}
+
+func (s idleTimeoutReader) Read(b []byte) (int, error) {
+	if s.Limit > 0 {
+		s.timer.Reset(s.Limit)
+		defer s.timer.Stop()
+	}
+	return s.r.Read(b)
+}
+
+// CauseOf replaces a non-nil err with the cause of ctx's cancellation, such as the idle timeout, if there is one.
+func CauseOf(ctx context.Context, err error) error {
+	if cause := context.Cause(ctx); cause != nil && err != nil {
+		return cause
+	}
+	return err
+}
