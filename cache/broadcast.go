@@ -2,10 +2,10 @@ package cache
 
 import (
 	"net/http"
-	"path"
 	"strings"
 	"time"
 
+	"weir/cache/internal/live"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy/playlist"
@@ -28,22 +28,16 @@ func (c *Cache) isOngoingBroadcast(o *object, m *objectMetadata, now time.Time) 
 		return false
 	}
 	since := now.Sub(m.Answered)
-	if since < maxJoinDelay || since < maxNumberedJoinDelay && endsInNumber(m.Path) {
+	if since < maxJoinDelay || since < maxNumberedJoinDelay && live.EndsInNumber(m.Path) {
 		return false
 	}
-	return c.live.manifestOf(m.streamName()) == nil && o.IsRealTime(since)
+	return c.live.ManifestOf(m.streamName()) == nil && o.IsRealTime(since)
 }
 
 // mayBeBroadcast reports whether the object's headers and name are consistent with a continuous live stream.
 func (m *objectMetadata) mayBeBroadcast() bool {
 	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil &&
 		!playlist.IsSegmentName(m.Path)
-}
-
-// endsInNumber reports whether name ends in a digit, ignoring its extension.
-func endsInNumber(name string) bool {
-	stem := strings.TrimSuffix(name, path.Ext(name))
-	return stem != "" && '0' <= stem[len(stem)-1] && stem[len(stem)-1] <= '9'
 }
 
 // isICY reports whether a response comes from an Icecast or SHOUTcast stream.

@@ -58,6 +58,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/hashlru"
+	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
 	"weir/cache/internal/purgelist"
@@ -87,7 +89,8 @@ type Cache struct {
 	keys     keys.Config
 
 	store       *storage
-	live        livePlaylistTracker
+	live        *live.Tracker
+	latest      *hashlru.Map[string, latestPlaylist] // by key without _HLS_* parameters
 	sharing     *sharing.Memory
 	hints       *learnedOriginBehavior
 	prefetch    prefetch.Prefetcher
@@ -118,10 +121,12 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.background = newTaskGroup(c.log)
 	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
-	c.live, c.hints, c.fastPath = newLiveStreams(&o), newOriginHints(), newFastHitPool(c)
+	c.live = live.NewTracker(max(int64(o.Memory)/16, 4<<20))
+	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
+	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing = sharing.NewMemory()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
-	c.prefetch = prefetch.Prefetcher{Streams: c.live.streams, Keys: &c.keys, Fetch: c.prefetchFile}
+	c.prefetch = prefetch.Prefetcher{Streams: c.live.Streams, Keys: &c.keys, Fetch: c.prefetchFile}
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)
@@ -225,7 +230,7 @@ func (c *Cache) Ready() error {
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
 		return alert.CauseOf(err).Wrap(proxy.DegradedError(err.Error()))
 	}
-	if names := c.live.frozenPlaylists(time.Now()); len(names) > 0 {
+	if names := c.live.FrozenPlaylists(time.Now()); len(names) > 0 {
 		return proxy.DegradedError(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
 			len(names), media.TrimQuery(names[0]))) // the query may have a viewer's token
 	}
@@ -247,14 +252,11 @@ func (c *Cache) Ping() {
 		//lint:ignore SA2001 acquiring the lock is the check
 		l.Unlock()
 	}
-	c.live.streams.Lookup("") // these lookups take the lock of their table
-	c.live.latest.Len()
-	c.live.files.Len()
-	c.live.ranges.Len()
+	c.live.Ping()
+	c.latest.Len() // these calls take the lock of their table
 	c.hints.decodableUntil.Len()
 	c.hints.changed.Len()
 	c.sharing.Ping()
-	c.hints.started.Len()
 	c.hints.accepted.Len()
 	c.store.tiers.Ping()
 }

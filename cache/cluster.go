@@ -3,7 +3,6 @@ package cache
 import (
 	"context"
 	"path"
-	"strconv"
 	"strings"
 	"time"
 
@@ -38,8 +37,8 @@ func ownerKey(name string) string {
 // ownerKeyOf is like ownerKey, but gives a growing file to the owner of its manifest, which knows the listed ranges.
 func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
 	id, _, _ := strings.Cut(k.ID, rangeSeparator)
-	if file, ok := c.live.files.Get(id); ok {
-		return file.ownerKey
+	if key, ok := c.live.OwnerKeyOf(id); ok {
+		return key
 	}
 	return ownerKey(name)
 }
@@ -52,34 +51,6 @@ func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
 		return ctx
 	}
 	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.Key, a.Path))
-}
-
-// startTTL is how long after the start of a broadcast upstream caches may still hold a fresh copy of the one before.
-const startTTL = time.Hour
-
-// recordStart remembers when a broadcast began in the directories of its segments. If those are not the directory of
-// the manifest, their owner may never see it, and so cannot know that its copies are from the broadcast before.
-func (l *learnedOriginBehavior) recordStart(segments []keys.RequestTarget, host string, at time.Time) {
-	for _, t := range segments {
-		dir := host + dirOf(keys.PathOf(t.Path))
-		if known, _ := l.started.Get(dir); at.After(known) && !at.After(time.Now()) {
-			l.started.Add(dir, at)
-		}
-	}
-}
-
-// startDirective returns the Cache-Control value that rules out copies of a segment from before its broadcast began,
-// or "" if there is no need for one.
-func (l *learnedOriginBehavior) startDirective(a *fillRequest) string {
-	at, ok := l.started.Get(a.Key.Host() + dirOf(a.Path))
-	switch age := time.Since(at); {
-	case !ok || age >= startTTL || a.Class != media.Segment:
-		return ""
-	case age < time.Second: // max-age=0 does not apply to an immutable response
-		return "no-cache"
-	default:
-		return "max-age=" + strconv.Itoa(int(age/time.Second))
-	}
 }
 
 // rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did. An

@@ -115,7 +115,7 @@ const (
 // names the headers that its fill has had. While another viewer probes, it waits for that. Unless the response is
 // shared, it closes res, which may be nil.
 func (v *viewerRequest) probe(status int, sent []string, res *http.Response) probeResult {
-	if v.attempts.Left() == 0 || !v.canAddQuery() && v.c.live.isNextSegment(v.key.Stream()) {
+	if v.attempts.Left() == 0 || !v.canAddQuery() && v.c.live.IsNextSegment(v.key.Stream()) {
 		return shareResponse
 	}
 	a := v.fillRequest()

@@ -219,7 +219,7 @@ func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	}
 	if f.noCache {
 		req.Header["Cache-Control"] = []string{"no-cache"}
-	} else if directive := f.c.hints.startDirective(f.request); directive != "" {
+	} else if directive := f.c.live.StartDirective(f.request.Key.Host(), f.request.Path); directive != "" {
 		req.Header["Cache-Control"] = []string{directive}
 	}
 	return req

@@ -5,20 +5,18 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"path"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/net/http/httpguts"
 
+	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
-	"weir/proxy/playlist"
 )
 
 // decodableOnlyTTL is how long the cache omits br and zstd from Accept-Encoding for a URL, after the origin sent a
@@ -125,14 +123,14 @@ func (t *fillResponse) keepNewerPlaylist(m *objectMetadata) bool {
 	if o == nil || t.playlist == nil || !m.Verdict.Store {
 		return false
 	}
-	if latest, _ := t.c.live.getLatest(name); latest != o || o.meta.Load().Variant != m.Variant ||
-		!t.c.live.streams.IsLate(name, t.playlist, t.responseTime) {
+	if latest, _ := t.c.getLatest(name); latest != o || o.meta.Load().Variant != m.Variant ||
+		!t.c.live.Streams.IsLate(name, t.playlist, t.responseTime) {
 		return false
 	}
 	o.update(func(old *objectMetadata) {
 		old.Asked, old.Answered, old.Age, old.Accepted = m.Asked, m.Answered, m.Age, m.Accepted
 	})
-	t.c.live.streams.Update(name, t.playlist, t.responseTime) // records the fetch
+	t.c.live.Streams.Update(name, t.playlist, t.responseTime) // records the fetch
 	t.result.object = o
 	t.finish(outcomeValidated, nil)
 	return true
@@ -147,26 +145,7 @@ func (t *fillResponse) isHalfWritten(m *objectMetadata) bool {
 	if old := t.cached.meta.Load(); old.Status != http.StatusOK || !old.Class.IsLive() {
 		return false
 	}
-	return t.data != nil && m.Header["Content-Encoding"] == nil && isTruncated(t.data, t.playlist)
-}
-
-// isTruncated reports whether a manifest visibly lacks its end. p is its summary, or nil if it cannot be parsed.
-func isTruncated(text []byte, p *media.PlaylistSummary) bool {
-	isXML := bytes.HasPrefix(text, []byte("<?xml"))
-	switch {
-	case p == nil:
-		return len(text) < playlist.HeadSize || isXML
-	case p.Class == media.LiveMPD:
-		return isXML && !bytes.Contains(text, []byte("MPD>"))
-	case !p.Live():
-		return false
-	case len(p.Segments) < 2:
-		return len(p.Segments)+p.Parts == 0 && p.First == 0
-	}
-	last := p.Segments[len(p.Segments)-2:]
-	whole, cut := path.Ext(last[0].Path), path.Ext(last[1].Path)
-	endsInURI := last[1].Path != "" && !bytes.HasSuffix(text, []byte("\n"))
-	return endsInURI && cut != whole && strings.HasPrefix(whole, cut)
+	return t.data != nil && m.Header["Content-Encoding"] == nil && live.IsTruncated(t.data, t.playlist)
 }
 
 // trackUnstoredPlaylist shows a proxied manifest to the tracker if the origin forbids storing it, because its segments

@@ -103,7 +103,7 @@ func TestAbsoluteURIsOfOwnHostArePrefetched(t *testing.T) {
 		}
 		r.expectOriginRequests("/live/2.ts", 1)
 		r.expectOriginRequests("/live/3.ts", 0)
-		if of := r.live.streams.Lookup("/live/2.ts"); of == nil {
+		if of := r.live.Streams.Lookup("/live/2.ts"); of == nil {
 			t.Error("the segment is not tracked")
 		}
 	})

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 
+	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -18,7 +19,7 @@ import (
 type fillRequest struct {
 	sharing.Request
 	directives rules.RequestDirectives
-	byteRange  rangeRequest
+	byteRange  live.RangeRequest
 	trace      *outcome.Trace // of the viewer's request; may be nil
 }
 
@@ -50,8 +51,8 @@ func (c *Cache) newInternalRequest(t keys.RequestTarget, host string) *fillReque
 func (a *fillRequest) httpRequest(ctx context.Context) *http.Request {
 	req := a.HTTP(outcome.WithTrace(ctx, a.trace))
 	a.trace.SetHeaders(req.Header)
-	if a.byteRange.header != "" {
-		req.Header["Range"] = []string{a.byteRange.header}
+	if a.byteRange.Header != "" {
+		req.Header["Range"] = []string{a.byteRange.Header}
 	}
 	return req
 }

@@ -48,8 +48,8 @@ func (t *fillResponse) handle() {
 		t.failOrServeStale(&proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("unexpected status %s", t.res.Status),
 		})
-	case t.request.byteRange.file != nil && t.handleRange():
-	case code == http.StatusPartialContent && t.request.byteRange.header != "":
+	case t.request.byteRange.IsValid() && t.handleRange():
+	case code == http.StatusPartialContent && t.request.byteRange.Header != "":
 		t.handleComplete()
 	case (code == http.StatusOK || code == http.StatusPartialContent) && t.isUnchanged():
 		t.handleNotModified()
@@ -115,7 +115,7 @@ func (t *fillResponse) handleNotModified() {
 	t.finish(outcomeValidated, nil)
 	if m.Class.IsLive() && t.c.hasMediaRules(m.Class) {
 		// record that the playlist was fetched and has not advanced
-		t.c.onPlaylist(o, t.c.live.streams.Lookup(m.streamName()), nil)
+		t.c.onPlaylist(o, t.c.live.Streams.Lookup(m.streamName()), nil)
 	}
 }
 

@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"weir/cache/internal/live"
 )
 
 // A growingFile is an origin for a file that is being appended to. Like nginx, it changes the ETag with the size.
@@ -40,7 +42,7 @@ func TestGrowingFileIsRevalidated(t *testing.T) {
 				want = o.body[from:min(to, int(o.size.Load()))]
 			}
 			for range 2 {
-				time.Sleep(2 * sizeTTL)
+				time.Sleep(2 * live.SizeTTL)
 				r.expect(r.get("/rec.ts", "Range", byteRange(from, to)), code, want, "")
 			}
 			r.expectOriginRequests("", requests)
@@ -48,7 +50,7 @@ func TestGrowingFileIsRevalidated(t *testing.T) {
 		f(0, 1000, 206, 1)
 		f(2<<20, 2<<20+1000, 416, 3) // each request revalidates
 		for range 10 {
-			r.expect(r.get("/rec.ts", "Range", byteRange(2<<20, 2<<20+1000)), 416, "", "; hit") // within sizeTTL
+			r.expect(r.get("/rec.ts", "Range", byteRange(2<<20, 2<<20+1000)), 416, "", "; hit") // within live.SizeTTL
 		}
 		r.expectOriginRequests("", 3)
 		o.size.Store(2<<20 + 500)
@@ -71,7 +73,7 @@ func TestGrowingLiveSegmentIsRevalidated(t *testing.T) {
 			r.get("/i.m3u8")
 			r.get("/rec.ts")
 			o.size.Store(2 << 20)
-			time.Sleep(2 * sizeTTL)
+			time.Sleep(2 * live.SizeTTL)
 			r.expect(r.get("/rec.ts", "Range", byteRange(1<<20-1000, 1<<20+1000)), 206,
 				o.body[1<<20-1000:1<<20-1000+want], "")
 		})

@@ -52,7 +52,7 @@ func (r meteredReader) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// advance sets the number of segments, and reloads the manifest before sizeTTL has passed.
+// advance sets the number of segments, and reloads the manifest before live.SizeTTL has passed.
 func (o *singleFileOrigin) advance(r *testCache, segments int) {
 	o.segments.Store(int64(segments))
 	time.Sleep(playlistExpiry)

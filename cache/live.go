@@ -1,17 +1,14 @@
 package cache
 
 import (
-	"fmt"
-	"math"
 	"net/http"
-	"strconv"
 	"strings"
 	"time"
 	"weak"
 
 	"go.uber.org/zap"
 
-	"weir/cache/internal/hashlru"
+	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/purge"
@@ -19,28 +16,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
-	"weir/proxy/search"
 )
-
-// livePlaylistTracker tracks the playlists in use and the newest cached version of each live one.
-type livePlaylistTracker struct {
-	streams *media.StreamTracker
-	latest  *hashlru.Map[string, latestPlaylist] // by key without _HLS_* parameters
-	files   *hashlru.Map[string, *rangedFile]    // by key ID
-	ranges  *hashlru.Map[fileRange, struct{}]    // the listed ranges of files
-}
-
-// maxStreams is the most playlists that are tracked at once.
-const maxStreams = 4096
-
-func newLiveStreams(o *Options) livePlaylistTracker {
-	return livePlaylistTracker{
-		media.NewStreamTracker(maxStreams, max(int64(o.Memory)/16, 4<<20)),
-		hashlru.New[string, latestPlaylist](maxStreams),
-		hashlru.New[string, *rangedFile](maxStreams),
-		hashlru.New[fileRange, struct{}](maxListedRanges),
-	}
-}
 
 // A latestPlaylist is the newest cached version of a live playlist, which may be stored under the key of a blocking
 // reload.
@@ -56,46 +32,13 @@ func (c *Cache) applyMediaRules(
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
-	msn, part, _, blocks := media.ParseBlockingReload(a.Key.Query)
-	of := c.live.streams.Lookup(a.Key.Stream())
-	if mpd := c.live.manifestOf(a.Key.Stream()); cl == media.Segment && mpd != nil && mpd.Class == media.LiveMPD {
-		of = mpd
-	}
-	live := of != nil && of.Class.IsLive()
-	var target time.Duration
-	if of != nil {
-		target = of.Target
-		if info == nil && cl >= media.Multivariant && cl <= media.StaticMPD && m.Status == http.StatusOK {
-			info = of
-		}
-	}
-	if blocks && m.Status == http.StatusOK {
-		blocks = info != nil && info.Contains(msn, part) // false if the origin ignored the directives
-	}
 	if len(a.Header["Authorization"]) > 0 && !v.Shared {
 		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
-	age, hasAge := m.fileAge()
-	if hasAge && !v.Explicit && cl == media.Segment && m.Status < http.StatusMultipleChoices {
-		v.Fresh = max(v.Fresh, media.MinLiveTTL) // a file of age 0 is not one of unknown age
-	}
-	adjusted := media.AdjustVerdict(cl, info, m.Status, v, blocks, live, target)
-	isYoung := hasAge && age < minCompleteAge
-	mayBeIncomplete := cl == media.Segment && live && of.Class == media.LiveMPD && isYoung
-	switch {
-	case v.Explicit:
-	case mayBeIncomplete && of.Chunked:
-		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, media.MinLiveTTL), false
-	case mayBeIncomplete: // players derive its name from the clock, and may be ahead of an upload
-		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, minCompleteAge), false
-	case info != nil && (info.Class == media.VODPlaylist || info.Class == media.StaticMPD):
-		adjusted.Fresh = min(adjusted.Fresh, c.endedTTL(info, m, a.Key))
-	}
-	return adjusted
+	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
+	r.FileAge, r.HasFileAge = m.fileAge()
+	return c.live.Adjust(r, v)
 }
-
-// minCompleteAge is how long a file must be unchanged before it counts as complete. Dates have whole seconds.
-const minCompleteAge = 2 * time.Second
 
 // fileAge returns how long the file had been unchanged when the origin sent it. ok is false if that is unknown.
 func (m *objectMetadata) fileAge() (age time.Duration, ok bool) {
@@ -103,52 +46,12 @@ func (m *objectMetadata) fileAge() (age time.Duration, ok bool) {
 	return rules.DateOf(m.Header, m.Answered).Sub(changed), ok
 }
 
-// endedTTL returns the longest lifetime of an ended playlist or a static MPD. Packagers write those when they stop, and
-// the next broadcast reuses the name. The younger the file, the likelier that is.
-func (c *Cache) endedTTL(info *media.PlaylistSummary, m *objectMetadata, k keys.Key) time.Duration {
-	liveTTL := max(media.MinLiveTTL, min(info.Duration()/2, media.MaxLiveTTL))
-	age, hasAge := m.fileAge()
-	switch {
-	case info.First > 0 || c.live.streams.WasLive(k.Stream()):
-		return liveTTL
-	case hasAge && !info.Stored:
-		return max(liveTTL, age/10)
-	}
-	return math.MaxInt64
-}
-
-// manifestOf returns the tracked manifest that has the given name, or that lists it. The templates of an MPD are not
-// expanded, so a numbered file in one of its segment directories counts as listed.
-func (l *livePlaylistTracker) manifestOf(name string) *media.PlaylistSummary {
-	if of := l.streams.Lookup(name); of != nil {
-		return of
-	}
-	name = media.TrimQuery(name)
-	if endsInNumber(name) {
-		return l.streams.Lookup(dirOf(name))
-	}
-	return nil
-}
-
-// isNextSegment reports whether name follows the last segment that a live playlist lists, and so does not exist yet.
-func (l *livePlaylistTracker) isNextSegment(name string) bool {
-	file := media.TrimQuery(name)
-	before, after := search.CutNumber(file)
-	digits := file[len(before) : len(file)-len(after)]
-	n, err := strconv.ParseInt(digits, 10, 64)
-	if err != nil || l.streams.Lookup(name) != nil {
-		return false
-	}
-	of := l.streams.Lookup(fmt.Sprintf("%s%0*d%s", before, len(digits), n-1, after))
-	return of != nil && of.Live()
-}
-
 // directivesOf returns the Cache-Control directives of a request with the key k. It drops a player's no-cache for a
 // listed segment, because VLC always sends it, and the manifest shows when a segment has changed.
 func (c *Cache) directivesOf(req *http.Request, k keys.Key) rules.RequestDirectives {
 	d := rules.DirectivesOf(req.Header)
 	if d.NoCache && !proxy.ViewerFrom(req.Context()).Peer && media.ClassOfPath(req.URL.Path) == media.Segment {
-		d.NoCache = !c.hasMediaRules(media.Segment) || c.live.manifestOf(k.Stream()) == nil
+		d.NoCache = !c.hasMediaRules(media.Segment) || c.live.ManifestOf(k.Stream()) == nil
 	}
 	return d
 }
@@ -180,7 +83,7 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 	m := o.meta.Load()
 	c.prefetch.Newest(c.trackPlaylist(m, info, was), m.key().Host(), c.options().Prefetch)
 	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class.IsLive() {
-		c.live.setLatest(m.streamName(), o, info) // other reloads are served from it from now on
+		c.setLatest(m.streamName(), o, info) // other reloads are served from it from now on
 	}
 }
 
@@ -188,7 +91,7 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 // names have been reused. It returns what players will request next.
 func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, was *object) []keys.RequestTarget {
 	now, name, host := time.Now(), m.streamName(), m.key().Host()
-	ch := c.live.streams.Update(name, info, now)
+	ch := c.live.Streams.Update(name, info, now)
 	since := info.ValidSince(now)
 	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
 		since = time.Time{}
@@ -203,10 +106,10 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 		c.markStale(ch.Listed, host, since)
 	}
 	if info.Class == media.LiveMPD {
-		c.hints.recordStart(info.Pieces, host, info.Begun)
+		c.live.RecordStart(info.Pieces, host, info.Begun)
 	}
 	if ch.Restarted {
-		c.hints.recordStart(ch.Stale, host, now)
+		c.live.RecordStart(ch.Stale, host, now)
 		c.metrics.restarts.inc()
 		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}
@@ -221,17 +124,17 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
-func (l *livePlaylistTracker) setLatest(name string, o *object, p *media.PlaylistSummary) {
-	if old, q := l.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
+func (c *Cache) setLatest(name string, o *object, p *media.PlaylistSummary) {
+	if old, q := c.getLatest(name); old != nil && q.First <= p.Last && q.Contains(p.Last+1, p.Parts) {
 		return
 	}
 	position := &media.PlaylistSummary{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
-	l.latest.Add(name, latestPlaylist{weak.Make(o), position})
+	c.latest.Add(name, latestPlaylist{weak.Make(o), position})
 }
 
 // getLatest returns the newest version of a live playlist, or nil if that is no longer cached.
-func (l *livePlaylistTracker) getLatest(name string) (*object, *media.PlaylistSummary) {
-	n, _ := l.latest.Get(name)
+func (c *Cache) getLatest(name string) (*object, *media.PlaylistSummary) {
+	n, _ := c.latest.Get(name)
 	if o := n.object.Value(); o != nil && !o.IsInvalid() {
 		return o, n.position
 	}
@@ -301,7 +204,7 @@ func (c *Cache) prefetchFile(t keys.RequestTarget, host string) {
 	if !c.sharing.CanPrefetch(&a.Request) || c.optionsOf(a.Path).isBypassed {
 		return
 	}
-	if _, isRanged := c.live.files.Get(a.Key.ID); isRanged { // players request only parts of it
+	if _, isRanged := c.live.OwnerKeyOf(a.Key.ID); isRanged { // players request only parts of it
 		return
 	}
 	o, uncacheableUntil := c.store.table.find(a.Key.ID, a.Header)
@@ -319,7 +222,7 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 	if c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
 		return nil, nil
 	}
-	o, p := c.live.getLatest(k.Stream())
+	o, p := c.getLatest(k.Stream())
 	if o == nil || !o.matches(h) {
 		return nil, nil
 	}
@@ -348,7 +251,7 @@ func (c *Cache) onAccess(m *objectMetadata, now time.Time) {
 	if !c.hasMediaRules(m.Class) {
 		return
 	}
-	c.live.streams.Touch(m.streamName(), now)
+	c.live.Streams.Touch(m.streamName(), now)
 	if m.Class == media.Segment && m.SharedID == "" && m.Status < http.StatusBadRequest {
 		c.prefetch.After(m.key(), m.Path, m.fileID(), c.options().Prefetch)
 	}
@@ -356,15 +259,5 @@ func (c *Cache) onAccess(m *objectMetadata, now time.Time) {
 
 // isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.
 func (c *Cache) isRejectedAsFrozen(m *objectMetadata, now time.Time) bool {
-	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.streams.IsFrozen(m.streamName(), now)
-}
-
-// frozenPlaylists returns the names of the live playlists in use that have stopped advancing.
-func (l *livePlaylistTracker) frozenPlaylists(now time.Time) (names []string) {
-	for _, name := range l.streams.Paths() {
-		if l.streams.IsFrozen(name, now) {
-			names = append(names, name)
-		}
-	}
-	return names
+	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.Streams.IsFrozen(m.streamName(), now)
 }

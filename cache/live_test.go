@@ -365,7 +365,7 @@ func TestPlaylistIsProcessedBeforeItIsPublished(t *testing.T) {
 			}
 			restarts++
 			now, _ := r.store.table.find("/live/i.m3u8", nil)
-			if latest, _ := r.live.getLatest("/live/i.m3u8"); now != nil && now != before ||
+			if latest, _ := r.getLatest("/live/i.m3u8"); now != nil && now != before ||
 				latest != nil && latest != before {
 				t.Error("the new playlist is there already")
 			}

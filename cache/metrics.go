@@ -70,7 +70,7 @@ func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
 	count("disk_bytes", m.fromDisk.Load, "Bytes sent to viewers from disk.")
 	count("filled_bytes", m.filled.Load, "Body bytes fetched from origins into the cache.")
 	gauge("ram_used_bytes", c.store.tiers.RAM.Used, "Bytes of -cache.memory in use.")
-	gauge("frozen_streams", func() int64 { return int64(len(c.live.frozenPlaylists(time.Now()))) },
+	gauge("frozen_streams", func() int64 { return int64(len(c.live.FrozenPlaylists(time.Now()))) },
 		"Live playlists in use that have not advanced for three target durations.")
 	disk := c.store.tiers.Disk
 	gauge("disk_failing", func() int64 {
@@ -117,7 +117,7 @@ func (c *Cache) Status() any {
 		OriginAsked: c.metrics.originRequests.Load(), BytesFromRAM: c.metrics.fromRAM.Load(),
 		BytesFromDisk: c.metrics.fromDisk.Load(), BytesFilled: c.metrics.filled.Load(),
 		RAMUsed: proxy.Bytes(c.store.tiers.RAM.Used()), RAMLimit: c.opt.Memory, DiskLimit: c.opt.Disk,
-		Frozen: len(c.live.frozenPlaylists(time.Now())),
+		Frozen: len(c.live.FrozenPlaylists(time.Now())),
 	}
 	c.store.table.each(func(*object) bool { s.Objects++; return true })
 	if c.store.tiers.Disk != nil {

@@ -13,7 +13,6 @@ import (
 type learnedOriginBehavior struct {
 	decodableUntil *hashlru.Map[string, time.Time] // by key; see decodableOnlyTTL
 	changed        *hashlru.Map[string, struct{}]  // keys not fetched since an unsafe request changed them
-	started        *hashlru.Map[string, time.Time] // by host and directory; see recordStart
 
 	unshared *lru.Cache[string, unsharedFiles] // by sharing.GroupOf
 
@@ -28,7 +27,6 @@ func newOriginHints() *learnedOriginBehavior {
 	return &learnedOriginBehavior{
 		decodableUntil: hashlru.New[string, time.Time](maxHintKeys),
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
-		started:        hashlru.New[string, time.Time](maxHintKeys),
 		unshared:       unshared,
 		accepted:       hashlru.New[acceptedViewer, time.Time](maxAccepted),
 	}

@@ -69,7 +69,7 @@ func (t *fillResponse) mayBeLive(m *objectMetadata) bool {
 	case t.playlist != nil:
 		return t.playlist.Class != media.VODPlaylist || !t.playlist.Stored
 	case m.Class == media.VODPlaylist: // revalidated
-		known := t.c.live.streams.Lookup(m.streamName())
+		known := t.c.live.Streams.Lookup(m.streamName())
 		return !m.HasRuleTTL && (known == nil || !known.Stored)
 	case m.Class == media.Other && t.c.options().Media != mediaAware: // it has not been sniffed
 		return manifest.IsPossible(t.request.Path, m.Header)

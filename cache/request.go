@@ -11,6 +11,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -30,7 +31,7 @@ type viewerRequest struct {
 
 	sharedKey keys.Key
 	key       keys.Key // sharedKey, or the full key after addQuery
-	byteRange rangeRequest
+	byteRange live.RangeRequest
 	hasWaited bool // staleWait has passed, so a repeated lookup accepts a stale object at once
 
 	attempts        search.Attempts
@@ -98,8 +99,10 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	c, now := v.c, time.Now()
 	q.key = v.key
 	f := c.lookup(q, now)
-	v.byteRange = c.rangeRequestOf(v.sharedKey.ID, v.req)
-	if v.byteRange.file != nil {
+	if c.hasMediaRules(media.Segment) {
+		v.byteRange = c.live.RangeRequestOf(v.sharedKey.ID, v.req)
+	}
+	if v.byteRange.IsValid() {
 		f = v.lookupRange(*q, f, now)
 	}
 	if v.shouldAddQuery(q, &f, now) {
@@ -278,7 +281,7 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 			v.forward(v.status.fwd, nil)
 			return true
 		}
-		if v.byteRange.isOutdated(f.result.object.meta.Load()) {
+		if f.result.object.meta.Load().isOutdatedFor(&v.byteRange) {
 			return false
 		}
 		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored &&
@@ -376,7 +379,7 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 func (v *viewerRequest) fillRequest() *fillRequest {
 	a := v.c.newFillRequest(v.req)
 	a.Key, a.HasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
-	if header := v.byteRange.header; header != "" {
+	if header := v.byteRange.Header; header != "" {
 		a.Key.ID += rangeSeparator + header
 	}
 	return a

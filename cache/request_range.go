@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/live"
 	"weir/cache/rules"
 )
 
@@ -17,11 +18,11 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 		return nil
 	}
 	headers := req.Header["Range"]
-	if len(headers) != 1 || a.byteRange.header != "" {
+	if len(headers) != 1 || a.byteRange.Header != "" {
 		return nil
 	}
 	specs, ok := rules.ParseRange(headers[0])
-	if !ok || specs[0].To == openRangeEnd { // the object may be growing (RFC 8673)
+	if !ok || specs[0].To == live.OpenRangeEnd { // the object may be growing (RFC 8673)
 		return nil
 	}
 	unit := c.opt.slice()
@@ -33,16 +34,12 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	return &rules.ByteRange{From: from, To: max(from+unit, to)}
 }
 
-// sizeTTL is how long after an origin response the cache assumes that the object has not grown. During that time, it
-// answers a range past the end of the object without asking the origin.
-const sizeTTL = time.Second
-
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
 // That is any unsatisfiable range, or a partly satisfiable one of an object that may be growing.
 func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d rules.RequestDirectives) bool {
 	headers := viewerHeader["Range"]
 	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
-		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < sizeTTL ||
+		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < live.SizeTTL ||
 		!rules.IfRangeMatches(viewerHeader, m.Header) {
 		return false
 	}
@@ -54,7 +51,7 @@ func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d ru
 		return true
 	}
 	last := specs[len(specs)-1]
-	return last.From >= 0 && last.To > m.Size && last.To < openRangeEnd && c.mayGrow(m)
+	return last.From >= 0 && last.To > m.Size && last.To < live.OpenRangeEnd && c.mayGrow(m)
 }
 
 // isRefetchTooLarge reports whether the viewer requests bytes past the end of a large cached object that cannot be
@@ -66,7 +63,7 @@ func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.RequestDire
 // mayGrow reports whether the file may still be appended to: a live playlist lists it, or it had just been modified
 // when it was fetched.
 func (c *Cache) mayGrow(m *objectMetadata) bool {
-	if of := c.live.streams.Lookup(m.streamName()); of != nil && of.Live() {
+	if of := c.live.Streams.Lookup(m.streamName()); of != nil && of.Live() {
 		return true
 	}
 	age, ok := m.fileAge()

@@ -50,7 +50,7 @@ func TestStoredIsServedAgain(t *testing.T) {
 		r.expect(r.get("/a.txt", "Range", "bytes=-2", "If-Range", `"b"`), 200, "hello", "; hit")
 		r.expect(r.get("/a.txt", "If-Match", `"a"`), 200, "hello", "; hit")
 		r.expectOriginRequests("", 1)
-		r.expect(r.get("/a.txt", "Range", "bytes=9-"), 416, "", "; hit") // within sizeTTL, so not revalidated
+		r.expect(r.get("/a.txt", "Range", "bytes=9-"), 416, "", "; hit") // within live.SizeTTL, so not revalidated
 		r.expectOriginRequests("", 1)
 	})
 }

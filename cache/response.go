@@ -10,15 +10,12 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
 )
-
-// openRangeEnd is the exclusive end of a range that a client leaves open by requesting up to byte 2^53-1 (RFC 8673
-// §2.1).
-const openRangeEnd = 1 << 53
 
 // A responseBodyPlan describes which bytes of an object a response carries.
 type responseBodyPlan struct {
@@ -147,7 +144,7 @@ func (v *viewerRequest) selectRanges(b *responseBodyPlan, o *object, m *objectMe
 func (b *responseBodyPlan) setOpenRange(s rules.ByteRange) {
 	b.code, b.ranges, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
 	b.contentRange = rules.ContentRange(s, -1)
-	if s.To == openRangeEnd {
+	if s.To == live.OpenRangeEnd {
 		b.ranges[0].To, b.length = -1, -1
 	}
 }
@@ -173,7 +170,7 @@ func (b *responseBodyPlan) setRanges(specs []rules.RangeSpec, m *objectMetadata)
 // waitForRange blocks until a growing object has the requested bytes or is complete, and returns its current metadata.
 func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*objectMetadata, error) {
 	need := want.To
-	if need == openRangeEnd {
+	if need == live.OpenRangeEnd {
 		need = want.From + 1
 	}
 	err := o.Await(ctx, need)

@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
 )
@@ -27,7 +28,7 @@ func (v *viewerRequest) canStandIn(f *lookupResult, d rules.RequestDirectives, n
 	m := f.meta
 	isMedia := m.Status == http.StatusOK && v.c.hasMediaRules(m.Class) && !m.Class.IsLive()
 	// A purge or a restart of the stream leaves no lifetime, and a file that may have been incomplete gets a short one.
-	isTrusted := m.Verdict.Fresh > minCompleteAge || m.Verdict.Fresh > 0 && m.Verdict.Explicit
+	isTrusted := m.Verdict.Fresh > live.MinCompleteAge || m.Verdict.Fresh > 0 && m.Verdict.Explicit
 	if !isMedia || !isTrusted || m.needsVerdict(now) {
 		return false
 	}

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"weir/cache/internal/live"
 )
 
 // A webRoot is a static web server whose files a test replaces, as a packager does.
@@ -175,7 +177,7 @@ func TestSegmentsOfALiveMPD(t *testing.T) {
 		o.put("/1.ts", "half and the rest")
 		pass(250 * time.Millisecond)
 		r.expect(r.get("/1.ts"), 200, "half and the rest", "")
-		pass(minCompleteAge)
+		pass(live.MinCompleteAge)
 		r.expect(r.get("/1.ts"), 200, "half and the rest", "fwd-status=304")
 		r.expect(r.get("/1.ts"), 200, "half and the rest", "hit; ttl=60")
 	})
@@ -201,7 +203,7 @@ func TestSegmentThatIsBeingUploaded(t *testing.T) {
 		r.get("/i.mpd")
 		o.put("/1.ts", "half")
 		r.get("/1.ts")
-		pass(minCompleteAge)
+		pass(live.MinCompleteAge)
 		o.put("/1.ts", "half and the rest")
 		r.expect(r.get("/1.ts"), 200, "half and the rest", "")
 	})

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/cache/internal/live"
 	"weir/cache/media"
 )
 
@@ -248,7 +249,7 @@ func TestSegmentsAfterPlaylistChange(t *testing.T) {
 			r.get("/v/30.ts")
 			time.Sleep(4 * time.Second)
 			if o.version.Store(1); isForgotten {
-				r.live.streams = media.NewStreamTracker(maxStreams, 1<<20)
+				r.live.Streams = media.NewStreamTracker(live.MaxStreams, 1<<20)
 			}
 			r.expect(r.get("/v/i.m3u8"), 200, playlists[1], "")
 			if got := r.get("/v/30.ts").body; strings.HasSuffix(got, "version 1") != isNew {

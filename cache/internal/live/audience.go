@@ -1,0 +1,73 @@
+package live
+
+import (
+	"path"
+	"strings"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+
+	"weir/cache/internal/popularity"
+	"weir/cache/keys"
+	"weir/cache/media"
+	"weir/proxy/playlist"
+)
+
+// TraitsOf returns what is known about the audience of a segment or media file. name is its path as it is sent.
+func (l *Tracker) TraitsOf(k keys.Key, name string) (traits popularity.Traits) {
+	manifest := l.ManifestOf(k.Stream())
+	traits.IsLive = manifest != nil && manifest.Class.IsLive()
+	isSegment := manifest != nil || playlist.Of(keys.PathOf(name)).IsStreamResource()
+	switch {
+	case traits.IsLive: // the viewers of a live stream do not return to its earlier segments
+		traits.Window = windowOf(k, name, manifest)
+	case isSegment:
+		traits.Title = xxhash.Sum64String(k.Host() + titleOf(name, manifest))
+	}
+	return traits
+}
+
+// windowOf returns how long a live manifest lists a segment. Players that lag request it for a little longer.
+func windowOf(k keys.Key, name string, manifest *media.PlaylistSummary) popularity.Window {
+	const lag = 3 // segments
+	segments := len(manifest.Segments)
+	switch {
+	case manifest.Class == media.LiveMPD && manifest.Window > 0:
+		segments = int(manifest.Window / manifest.Duration())
+	case manifest.First == 0: // nothing has left it so far
+		return popularity.Window{}
+	}
+	if playlist.Of(name) == playlist.Init {
+		return popularity.Window{}
+	}
+	return popularity.Window{
+		Rendition: xxhash.Sum64String(k.Host() + titleOf(name, manifest)),
+		Segments:  (segments + lag) * partsPerSegment(manifest),
+		Duration:  time.Duration(segments+lag) * manifest.Duration(),
+	}
+}
+
+// partsPerSegment returns the most files of a segment that may be named alike.
+func partsPerSegment(manifest *media.PlaylistSummary) int {
+	if manifest.PartTarget <= 0 {
+		return 1
+	}
+	return 1 + int(manifest.Duration()/manifest.PartTarget)
+}
+
+// titleOf returns a name that the segments of one rendition share. That is their path without its number, which needs
+// no manifest. If the playlist shows that they are named otherwise, it is the path of its first segment.
+func titleOf(segment string, manifest *media.PlaylistSummary) string {
+	if manifest != nil && len(manifest.Segments) > 0 {
+		first, last := manifest.Segments[0].Path, manifest.Segments[len(manifest.Segments)-1].Path
+		if first == last || trimNumber(first) != trimNumber(last) {
+			return first
+		}
+	}
+	return trimNumber(segment)
+}
+
+// trimNumber removes the extension of a path, and the digits before it.
+func trimNumber(name string) string {
+	return strings.TrimRight(strings.TrimSuffix(name, path.Ext(name)), "0123456789")
+}
