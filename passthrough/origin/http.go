@@ -75,20 +75,22 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	rr := &retryableRequest{
 		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),
 	}
-	client, attempts := hr.clientOf(req), search.AttemptsOf(req.Context())
+	rr.ctx = req.Context()
+	attempts := search.AttemptsOf(rr.ctx)
 	if attempts == nil {
-		attempts = new(search.Attempts)
-		rr.req = req.WithContext(search.WithAttempts(req.Context(), attempts))
+		attempts = &rr.budget
+		rr.ctx = search.WithAttempts(rr.ctx, attempts)
 	}
 	mirrors, size := hr.table.mirrorPool(q)
 	attempts.SetOrigins(size)
 	if mirrors != nil {
-		rr.useMirrors(mirrors, &q, client)
+		rr.useMirrors(mirrors, &q, hr.clientOf(req))
 	}
-	var err error
-	if rr.origins, err = hr.table.candidates(q); err != nil {
+	origins, err := hr.table.candidates(q)
+	if err != nil {
 		return nil, err
 	}
+	rr.origins = origins
 	if mirrors != nil || len(rr.origins) > 1 {
 		rr.candidates, rr.search = &searchPool{hr.recorder, q, rr.origins}, cmp.Or(rr.search, &search.Search{})
 		rr.search.Pool = rr.candidates
@@ -104,7 +106,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	if mirrors != nil {
 		rr.remember(best, mirrors)
 	}
-	if best.manifest == nil {
+	if best.manifest == nil && !forward.IsBuffered(best.res.Body) && hr.opts.Failover.Has("http") {
 		hr.makeResumable(req, best.res, best.o, q)
 	}
 	if mirrors != nil && rr.stream == nil && req.Method == http.MethodGet {
@@ -157,11 +159,8 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 }
 
 // makeResumable makes the body of res, the response of o, continue on another origin for q after a failure, if that is
-// enabled and safe.
+// safe.
 func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *origin, q selectionCriteria) {
-	if forward.IsBuffered(res.Body) || !hr.opts.Failover.Has("http") {
-		return
-	}
 	hr.downloads.MakeResumable(req, res, mirror{hr, o}, func() (others []download.Origin) {
 		q := q
 		q.avoid, q.dryRun = []string{o.name}, true

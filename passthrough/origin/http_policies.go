@@ -134,7 +134,7 @@ func (rr *retryableRequest) pollDueSegment(yield func(search.Round) bool) {
 			return
 		}
 		// The last poll is kept for the end, and needs no token, since the segment is known to exist.
-		mayPoll := i == duePolls-1 || search.AttemptsOf(rr.req.Context()).Left() > 1 && rr.pool.budget.spend()
+		mayPoll := i == duePolls-1 || search.AttemptsOf(rr.ctx).Left() > 1 && rr.pool.budget.spend()
 		if mayPoll && !yield(roundAt(lacking[0], never)) {
 			return
 		}

@@ -25,6 +25,8 @@ type retryableRequest struct {
 	router *httpRouter
 	req    *http.Request
 	body   *httpclient.RetryableBody
+	ctx    context.Context // that of req, with a search.Attempts
+	budget search.Attempts // used unless req has one
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
@@ -41,6 +43,8 @@ type retryableRequest struct {
 	race      *search.Race[httpAttempt]
 	late      chan httpAttempt // delivers the first attempt if that is slow; otherwise nil
 	isStalled bool             // the first response is the manifest of a stalled or slow stream
+
+	isLooping atomic.Bool // the first attempt or its timer has started the loop
 
 	mu          sync.Mutex
 	attempts    []*attemptRecord
@@ -59,17 +63,20 @@ type attemptRecord struct {
 
 // run sends the request to the first candidate, and to others if that does not settle it. The first attempt, which is
 // nearly always the only one, runs on the caller's goroutine. If it is slow, its timer starts the loop.
-func (rr *retryableRequest) run() (best httpAttempt) {
-	o, ctx := rr.origins[0], rr.req.Context()
+func (rr *retryableRequest) run() httpAttempt {
+	o, ctx := rr.origins[0], rr.ctx
+	if rr.search == nil { // there is no other origin
+		return rr.attempt(ctx, o, httpclient.HeaderTimeout{})
+	}
 	rr.attempts = append(rr.attempts, &attemptRecord{o: o, began: rr.start})
 	delay := rr.hedgeDelay(o)
 	if delay == never {
 		return rr.loop(rr.attempt(ctx, o, httpclient.HeaderTimeout{}))
 	}
-	var isLooping atomic.Bool
+	var best httpAttempt
 	late, done := make(chan httpAttempt), make(chan struct{})
 	hedge := func() (isAborted bool) {
-		if isLooping.Swap(true) {
+		if rr.isLooping.Swap(true) {
 			return false
 		}
 		defer close(done)
@@ -79,7 +86,7 @@ func (rr *retryableRequest) run() (best httpAttempt) {
 		return best.res == nil || best.o != o
 	}
 	first := rr.attempt(ctx, o, httpclient.HeaderTimeout{Soft: delay, OnExpiry: hedge, IsLast: len(rr.origins) == 1})
-	if !isLooping.Swap(true) {
+	if !rr.isLooping.Swap(true) {
 		return rr.loop(first)
 	}
 	select {
@@ -96,9 +103,6 @@ func (rr *retryableRequest) run() (best httpAttempt) {
 
 // loop returns first if it settles the request, and otherwise the best attempt at any origin.
 func (rr *retryableRequest) loop(first httpAttempt) httpAttempt {
-	if rr.search == nil {
-		return first
-	}
 	result := search.Result[httpAttempt]{Origin: first.o.name, Value: first}
 	if rr.late == nil {
 		rr.isStalled = first.err == nil && rr.stream.SeeksLiveManifest(first.forTracker())
@@ -107,7 +111,7 @@ func (rr *retryableRequest) loop(first httpAttempt) httpAttempt {
 	if rr.isStalled {
 		result.Verdict = search.Lacks
 	}
-	best := search.Run(rr.req.Context(), rr.search, result, search.Request[httpAttempt]{
+	best := search.Run(rr.ctx, rr.search, result, search.Request[httpAttempt]{
 		Ask: rr.ask, Discard: httpAttempt.close, Policies: rr.policies, IsBetter: httpAttempt.isBetter,
 		IsSequential: rr.isSequential(), IsPending: rr.late != nil, IsPatient: true, IsOptional: rr.isStalled,
 		Session: rr.session,
@@ -186,7 +190,7 @@ func (rr *retryableRequest) errors() []error {
 func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient.HeaderTimeout) (a httpAttempt) {
 	a.o = o
 	a.err = rr.send(ctx, &a, w)
-	isAbandoned := ctx.Err() != rr.req.Context().Err() || errors.Is(a.err, httpclient.ErrHedged)
+	isAbandoned := ctx.Err() != rr.ctx.Err() || errors.Is(a.err, httpclient.ErrHedged)
 	if a.err != nil && !isAbandoned {
 		rr.addError(a.err)
 	}
@@ -285,7 +289,7 @@ var idempotent = map[string]bool{
 
 // failure returns the error for the viewer when no origin has responded.
 func (rr *retryableRequest) failure() error {
-	ctx, errs := rr.req.Context(), rr.errors()
+	ctx, errs := rr.ctx, rr.errors()
 	err := errors.Join(errs...)
 	var refused *proxy.Refusal
 	switch {

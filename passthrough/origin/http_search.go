@@ -137,7 +137,7 @@ func (rr *retryableRequest) remember(a httpAttempt, pool *pool) {
 		rr.search.Lists(segment)
 	}
 	if rr.isSearchable && isProgressive(rr.search.Resource, a.res) {
-		a.o.listStream(rr.req.Context(), rr.req.URL.Path)
+		a.o.listStream(rr.ctx, rr.req.URL.Path)
 	}
 }
 

@@ -87,6 +87,10 @@ func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T])
 		latest.Location = s.index.locate(s.Resource)
 		s = &latest
 	}
+	if first.Verdict == Served { // the common case needs no Race
+		s.newProgress(reply{first.Origin, first.Answer}, req.IsOptional).record()
+		return first
+	}
 	r := &Race[T]{ctx: ctx, req: req, first: reply{first.Origin, first.Answer}, best: first}
 	r.progress = s.newProgress(r.first, req.IsOptional)
 	defer r.record()
