@@ -100,7 +100,8 @@ func (c *Cache) joinFill(
 				return
 			}
 		}
-		if f = nil; c.store.table.pending.Load() >= maxPendingFills {
+		f = nil
+		if c.store.table.pending.Load() >= maxPendingFills {
 			return
 		}
 		if e.noSliceUntil.After(time.Now()) {
@@ -179,7 +180,8 @@ func (f *cacheFill) judgePrefetch() {
 // send sends the fill's request, through the edge that owns the object if there is one.
 func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	f.c.sharing.Prepare(&f.request.Request, f.attempts)
-	return f.c.roundTrip(f.originRequest(f.c.withOwner(ctx, f.request)), f.attempts)
+	ctx = search.WithAttempts(f.c.withOwner(ctx, f.request), f.attempts) // saves a copy of the request
+	return f.c.roundTrip(f.originRequest(ctx), f.attempts)
 }
 
 // onEarlyHints passes a 103 response on to one of the waiting viewers.

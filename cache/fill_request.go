@@ -90,7 +90,10 @@ func (c *Cache) roundTrip(req *http.Request, attempts *search.Attempts) (*http.R
 		attempts = new(search.Attempts)
 	}
 	c.metrics.originRequests.inc()
-	res, err := c.env.Upstream.RoundTrip(req.WithContext(search.WithAttempts(req.Context(), attempts)))
+	if search.AttemptsOf(req.Context()) != attempts {
+		req = req.WithContext(search.WithAttempts(req.Context(), attempts))
+	}
+	res, err := c.env.Upstream.RoundTrip(req)
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}

@@ -36,7 +36,9 @@ func (c *Cache) applyMediaRules(
 		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
 	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
-	r.FileAge, r.HasFileAge = m.fileAge()
+	if !v.Explicit { // parsing the dates is 2% of the CPU of a small miss
+		r.FileAge, r.HasFileAge = m.fileAge()
+	}
 	return c.live.Adjust(r, v)
 }
 

@@ -68,8 +68,11 @@ func (m *objectMetadata) usability(now time.Time, d rules.RequestDirectives) rul
 // acceptedAt returns the time of the verdict in a response that has just arrived. It is older if it comes from the
 // cache of another edge.
 func acceptedAt(h http.Header) time.Time {
-	members := strings.Split(strings.Join(h["Cache-Status"], ","), ",")
-	_, value, _ := strings.Cut(members[len(members)-1], verdictParameter)
+	members := strings.Join(h["Cache-Status"], ",")
+	_, value, ok := strings.Cut(members[strings.LastIndexByte(members, ',')+1:], verdictParameter)
+	if !ok {
+		return time.Now()
+	}
 	value, _, _ = strings.Cut(value, ";")
 	seconds, err := strconv.ParseUint(value, 10, 16)
 	if err != nil {

@@ -24,7 +24,7 @@ type Response struct {
 	Status     int
 	Manifest   *media.PlaylistSummary // nil unless the body has been parsed
 	FileAge    time.Duration          // how long the file had been unchanged, if HasFileAge
-	HasFileAge bool
+	HasFileAge bool                   // needed only without an explicit lifetime
 }
 
 // Adjust applies the HLS and DASH rules to v, the verdict of RFC 9111 on r.

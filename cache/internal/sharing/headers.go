@@ -125,6 +125,7 @@ func (r *Request) classifyHeaders() {
 		case r.IsFromPeer: // the peer has already classified them
 		case forwarded:
 			switch {
+			case slices.Contains(knownHeaders, name): // the common case
 			case IsCredentialHeader(name):
 				r.credentials = append(r.credentials, name)
 			case isUnknownHeader(name):
@@ -194,12 +195,14 @@ func (r *Request) nextStep() *Request {
 	return nil
 }
 
-// stepsLeft returns how often the request can be repeated with more headers.
-func (r *Request) stepsLeft() (n int) {
-	for next := r.nextStep(); next != nil; next = next.nextStep() {
-		n++
+// hasNextStep reports whether the request can be repeated with more headers.
+func (r *Request) hasNextStep() bool {
+	for name := range r.withheld {
+		if r.Header[name] == nil && len(r.extra) < maxExtraHeaders {
+			return true
+		}
 	}
-	return n
+	return r.hasTruncatedReferer()
 }
 
 // addAll takes all remaining steps at once.

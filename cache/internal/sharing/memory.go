@@ -166,12 +166,12 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 		again := *r
 		return &again
 	}
-	if d != Denied || spare <= 0 || r.nextStep() == nil {
+	if d != Denied || spare <= 0 || !r.hasNextStep() {
 		return nil
 	}
 	next := r.nextStep()
 	next.isRepeat = true
-	if next.nextStep() != nil && (spare == 1 || m.group(r.Key, r.Path).failedRepeats >= MinRun) {
+	if next.hasNextStep() && (spare == 1 || m.group(r.Key, r.Path).failedRepeats >= MinRun) {
 		next.addAll()
 	}
 	return next
@@ -181,7 +181,7 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 // origins only once it has the viewer's parameters, or all its headers.
 func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
 	attempts.Reserve(r.reserve())
-	hasMore := r.hasHidden || r.CanAddQuery() || !r.HasFullKey && r.stepsLeft() > 0
+	hasMore := r.hasHidden || r.CanAddQuery() || !r.HasFullKey && r.hasNextStep()
 	r.isDoubted = hasMore && m.group(r.Key, r.Path).hidesDenials
 	attempts.DoubtLack(r.isDoubted)
 }

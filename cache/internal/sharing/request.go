@@ -145,7 +145,7 @@ func (r *Request) IsForLeader() bool {
 // IsOwn reports whether the origin would learn nothing more from the viewer's own request. A peer sends that itself.
 func (r *Request) IsOwn() bool {
 	hasAddress := r.IsForLeader() || !r.Client.IsValid()
-	return r.IsFromPeer || hasAddress && !r.hasHidden && !r.CanAddQuery() && r.stepsLeft() == 0
+	return r.IsFromPeer || hasAddress && !r.hasHidden && !r.CanAddQuery() && !r.hasNextStep()
 }
 
 // MayBePersonal reports whether the origin gets a header by which it may identify the viewer.
