@@ -11,24 +11,23 @@
 //     viewerRequest (request.go), whose tryServe method decides how to serve it. Both use lookup.go. Package keys
 //     computes the key, and table.go maps it to objects; legacy.go finds files that earlier releases wrote. Package
 //     rules decides whether an object is usable under RFC 9111. Package media adds the rules for HLS and DASH,
-//     path_rules.go those of -rule, verdict.go the lifetime of an accepted credential, and stale.go the wait for an
-//     origin that does not respond.
+//     path_rules.go those of -rule, and verdict.go the lifetime of an accepted credential.
 //   - Fill. On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. Package sharing decides
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
-//     fill_response.go stores the response or refreshes the cached object. Package originbody reads its body, and
-//     broadcast.go distinguishes continuous streams from files.
-//   - Respond. response.go serves the object, cache_status.go writes Cache-Status, and package cors allows sites to
-//     read it. If the response cannot be shared, each request is proxied separately, as unsafe methods are
-//     (forward.go).
+//     Package originbody reads the response, fill_lifetime.go decides how long it is valid, and fill_response.go stores
+//     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
+//   - Respond. response.go serves the object, response_gzip.go compresses long playlists, cache_status.go writes
+//     Cache-Status, and package cors allows sites to read it. If the response cannot be shared, each request is proxied
+//     separately, as unsafe methods are (forward.go).
 //
 // The other files maintain the objects:
 //
 //   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
-//     packages, and fill_slice.go fetches missing ranges. popularity.go groups segments into titles for eviction.
-//   - Idle objects on disk are reduced to stubs (object_unload.go). Package purgelist applies purges to those.
-//   - live.go detects encoder restarts in fetched playlists, and package prefetch chooses the segments to fetch ahead.
-//     object_gzip.go compresses long playlists. listed_range.go caches the byte ranges that live manifests list.
-//   - Package purge provides the admin API and sends purges to other edges. purge.go applies them.
+//     packages. disk.go restores objects from disk, and reduces idle ones to stubs.
+//   - Package live knows what the fetched manifests say about files. live.go applies that to the objects, as after an
+//     encoder's restart, and listed_range.go caches listed byte ranges. Package prefetch chooses what to fetch ahead.
+//   - Package purge provides the admin API and sends purges to other edges. purge.go applies them, and package
+//     purgelist keeps them for fills in flight and for stubs.
 //
 // The cache accepts every HTTP request except upgrades. It proxies uncacheable requests itself, because responses to
 // unsafe methods invalidate cached objects. A storage failure costs hits but never fails a response: if viewers pin all
@@ -49,12 +48,12 @@ import (
 	"crypto/rand"
 	"fmt"
 	"net/http"
-	"path/filepath"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
@@ -62,12 +61,10 @@ import (
 	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
-	"weir/cache/internal/purgelist"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/purge"
-	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/alert"
@@ -149,36 +146,6 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.purges.handler = purge.NewHandler(purgeAdapter{c}, c.purges.broadcaster.Send)
 	c.metrics.registerWith(env.Metrics, c)
 	return c, nil
-}
-
-func (c *Cache) openDisk() error {
-	disk, err := store.OpenDisk(c.diskOptions())
-	if err != nil {
-		return fmt.Errorf("-cache.dir: %w", err)
-	}
-	c.store.tiers.Disk = disk
-	c.purges.deferred, err = purgelist.Load(purgelist.Config{
-		File: filepath.Join(disk.Dir(), "purges"), Save: store.Save, Disk: disk, Keys: &c.keys, Log: c.log,
-		Describe: func(r store.MetadataRecord) purgelist.Object { return r.(*objectMetadata).forPurge() },
-	})
-	if disk.Paused() {
-		c.purges.deferred.Detach()
-	} else if err != nil {
-		disk.ReportError(fmt.Errorf("load pending purges: %w", err))
-	}
-	return nil
-}
-
-func (c *Cache) diskOptions() store.DiskOptions {
-	o := &c.opt
-	return store.DiskOptions{
-		Dir: o.Dir, Limit: int64(o.Disk), Largest: max(o.slice(), store.MinChunk), Policy: o.Policy,
-		Queue: max(int64(o.Memory)/8, 1), Log: c.log, Estate: c.env.Estate, RAM: c.store.tiers.RAM,
-		New: func() store.MetadataRecord { return new(objectMetadata) }, Hash: keys.Hash, Known: o.loadedLimit(),
-		Wanted:  c.mustLoad,
-		Gone:    c.onDiskEvict,
-		Mounted: func() { c.purges.deferred.AdoptFile() },
-	}
 }
 
 // Run implements proxy.Part.
@@ -264,67 +231,69 @@ func (c *Cache) Ping() {
 // Admin implements proxy.AdminProvider.
 func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
-// onDiskChunk is called when the disk tier finds the file of chunk n of an object. It adds the object to the table if
-// necessary, and records that the chunk is on disk.
-func (c *Cache) onDiskChunk(r store.MetadataRecord, n int) {
-	m := r.(*objectMetadata)
-	o := c.restore(m)
-	if o == nil {
-		c.store.tiers.Disk.Remove(m.ID) // the object's other chunks are obsolete too
-		return
-	}
-	o.MarkOnDisk(n)
+// A taskGroup runs the goroutines that outlive the request that started them, such as fills.
+type taskGroup struct {
+	ctx    context.Context // canceled when the cache stops
+	cancel context.CancelFunc
+	log    *zap.Logger
+
+	mu      sync.Mutex
+	stopped bool
+	wg      sync.WaitGroup
 }
 
-// restore returns the object that belongs to metadata read from disk, and creates it if necessary. It returns nil if
-// the object has been purged, or if a better copy of it is already cached (see isBetterCopy).
-func (c *Cache) restore(m *objectMetadata) *object {
-	for _, o := range c.store.table.variants(m.Key) {
-		old := o.meta.Load()
-		switch {
-		case old.ID == m.ID:
-			if m.Answered.After(old.Answered) {
-				o.meta.CompareAndSwap(old, m)
-			}
-			return o
-		case old.Variant == m.Variant && c.isBetterCopy(old, m):
-			return nil
-		}
-	}
-	c.detectLegacy(m)
-	o := newObject(c.store, m)
-	o.DelayUnload(time.Now())
-	o.mayBeLoading.Store(true)
-	o.mayBeUnparsed.Store(c.mayBeManifest(m, m.Size))
-	c.store.table.insert(o, nil)
-	c.purges.applyRecent(o, m)
-	c.applyDeferredPurges(o, m)
-	if o.IsInvalid() {
-		return nil
-	}
-	return o
+func newTaskGroup(log *zap.Logger) *taskGroup {
+	b := &taskGroup{log: log}
+	b.ctx, b.cancel = context.WithCancel(context.Background())
+	return b
 }
 
-// isBetterCopy reports whether to keep a instead of b, two copies of one object on disk. It prefers the newer copy or,
-// if their content is the same, the more complete one. A request during the startup scan can start a second copy, which
-// a crash may leave incomplete.
-func (c *Cache) isBetterCopy(a, b *objectMetadata) bool {
-	if v := rules.StrongValidator(a.Header); v != "" && v == rules.StrongValidator(b.Header) && a.Size == b.Size &&
-		a.Status == b.Status {
-		if has, other := c.store.tiers.Disk.BodyBytes(a.ID), c.store.tiers.Disk.BodyBytes(b.ID); has != other {
-			return has > other
-		}
+// spawn runs work in a new goroutine. It returns false if the group has stopped.
+func (b *taskGroup) spawn(work func()) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.stopped {
+		return false
 	}
-	return !a.Answered.Before(b.Answered)
+	b.wg.Go(func() { b.protect(work) })
+	return true
 }
 
-// onDiskEvict is called when the disk tier has dropped chunk n of an object. It records that the chunk is no longer on
-// disk.
-func (c *Cache) onDiskEvict(r store.MetadataRecord, n int) {
-	m := r.Stored()
-	for _, o := range c.store.table.variants(m.Key) {
-		if o.meta.Load().ID == m.ID {
-			o.Lost(n)
-		}
+// stop cancels all tasks and waits for them.
+func (b *taskGroup) stop() {
+	b.mu.Lock()
+	b.stopped = true
+	b.mu.Unlock()
+	b.cancel()
+	b.wg.Wait()
+}
+
+// protect calls work and recovers from a panic in it.
+func (b *taskGroup) protect(work func()) {
+	defer proxy.Recover(b.log, proxy.ScopeFill, nil)
+	work()
+}
+
+// learnedOriginBehavior holds what earlier responses have shown about the origin, beyond its checks of viewers,
+// which package sharing knows.
+type learnedOriginBehavior struct {
+	decodableUntil *hashlru.Map[string, time.Time] // by key; see decodableOnlyTTL
+	changed        *hashlru.Map[string, struct{}]  // keys not fetched since an unsafe request changed them
+
+	unshared *lru.Cache[string, unsharedFiles] // by sharing.GroupOf
+
+	accepted *hashlru.Map[acceptedViewer, time.Time] // when each was last served
+}
+
+// maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
+const maxHintKeys = 4096
+
+func newOriginHints() *learnedOriginBehavior {
+	unshared, _ := lru.New[string, unsharedFiles](maxUnshared) // fails only if the size is not positive
+	return &learnedOriginBehavior{
+		decodableUntil: hashlru.New[string, time.Time](maxHintKeys),
+		changed:        hashlru.New[string, struct{}](maxHintKeys),
+		unshared:       unshared,
+		accepted:       hashlru.New[acceptedViewer, time.Time](maxAccepted),
 	}
 }

@@ -17,11 +17,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/popularity"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 	"weir/proxy/playlist"
 )
@@ -247,97 +247,6 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 	m.Variant = rules.VariantOf(m.Vary, t.request.Header)
 }
 
-// setVerdict sets the cacheability and the initial age of m; h is the origin's original header. If the edge chose the
-// lifetime, the age ignores the Date header, so that a wrong origin clock cannot shorten it.
-func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) {
-	if t.isListedRange(status) {
-		t.setRangeVerdict(m)
-		return
-	}
-	ttl := t.ruleTTL(m, status)
-	m.HasRuleTTL = ttl > 0
-	if m.HasRuleTTL {
-		t.setRuleVerdict(m, ttl, h)
-		return
-	}
-	plain := *m
-	plain.Status, status = t.plainStatus(m, m.Status), t.plainStatus(m, status)
-	byOrigin := rules.Evaluate(&http.Request{Header: t.request.Header}, status, m.Header, t.responseTime)
-	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, &plain, byOrigin, t.request)
-	m.Verdict.Fresh = max(m.Verdict.Fresh, t.result.retryAfter)
-	m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
-	isOriginLifetime := byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh
-	isExpiredMedia := m.Age >= m.Verdict.Fresh && t.c.hasMediaRules(m.Class)
-	switch {
-	case !isOriginLifetime, isExpiredMedia && m.Class.IsLive():
-		m.Age = t.ageWithinOwnTTL(m, h)
-	case isExpiredMedia && h["Age"] != nil && !m.Verdict.Must:
-		m.Age = max(t.ageWithinOwnTTL(m, h), m.Verdict.Fresh-expiredMediaTTL)
-	}
-}
-
-// expiredMediaTTL is how long viewers share media that has outlived its max-age at a CDN.
-const expiredMediaTTL = 2 * time.Second
-
-// ageWithinOwnTTL returns the initial age of a response whose lifetime the edge has chosen. The time in a peer's cache
-// counts. A CDN has its own lifetimes, and may report an Age that would make every response arrive stale; that Age
-// does not count.
-func (t *fillResponse) ageWithinOwnTTL(m *objectMetadata, h http.Header) time.Duration {
-	start := t.requestTime
-	if _, _, _, blocks := media.ParseBlockingReload(m.Query); blocks {
-		start = t.responseTime // the origin held a blocking reload until the playlist changed
-	}
-	age := rules.CorrectedAge(h, start, t.responseTime)
-	isStaleAtPeer := strings.HasSuffix(strings.Join(h["Cache-Status"], ","), staleDetail)
-	if age < m.Verdict.Fresh || m.Verdict.Fresh == 0 || isStaleAtPeer {
-		return age
-	}
-	return t.responseTime.Sub(start)
-}
-
-// maxCoalescedSize is the largest response, in bytes, that is stored only to share it among concurrent requests. Larger
-// ones would evict more useful objects.
-const maxCoalescedSize = 16 << 20
-
-// allowCoalescing lets concurrent requests share a response that has neither a lifetime nor a validator. It excludes
-// non-media responses to requests with unrecognized headers, which may be personalized.
-func (t *fillResponse) allowCoalescing(m *objectMetadata) {
-	v := &m.Verdict
-	if m.Class == media.Other && t.request.HasUnknown {
-		return
-	}
-	if v.Why == rules.LacksLifetime && !v.NoCache && rules.IsHeuristicallyCacheable(m.Status) &&
-		m.Class != media.EncryptionKey && t.res.ContentLength <= maxCoalescedSize {
-		v.Store, v.Why, v.Brief, v.SIE = true, rules.NoObstacle, true, 0
-	}
-}
-
-// checkStorable marks a response as uncacheable for reasons beyond RFC 9111: its body never ends or could be truncated
-// unnoticed, it involves cookies or shows a credential, or the RAM tier is disabled.
-func (t *fillResponse) checkStorable(m *objectMetadata) {
-	switch v := &m.Verdict; {
-	case !v.Store:
-	case t.isPersonalManifest(m):
-		v.Store = false
-		cachecontrol.MarkPrivate(t.res.Header)
-	case t.isContinuous():
-		v.Store, v.Why = false, rules.NeverEnds
-	case t.res.ContentLength < 0 && len(t.res.TransferEncoding) == 0 && t.data == nil:
-		v.Store, v.Why = false, rules.LacksLength // a close-delimited body could be truncated unnoticed
-	case t.request.HasUnkeyedCookies() && !v.Shared:
-		v.Store, v.Why = false, rules.HasCookie
-	// many origins mark everything public, even responses with session cookies
-	case m.Header["Set-Cookie"] != nil && !(v.Shared && t.c.hasMediaRules(m.Class)):
-		v.Store, v.Why = false, rules.SetsCookie
-	case t.c.store.tiers.RAM.Limit() == 0:
-		v.Store, v.Why = false, rules.LacksMemory
-	}
-}
-
-func (t *fillResponse) isContinuous() bool {
-	return t.res.ContentLength < 0 && media.IsContinuous(t.res.Header)
-}
-
 // uncacheableTTL is how long requests for a key bypass coalescing after it returned an uncacheable response.
 const uncacheableTTL = 30 * time.Second
 
@@ -446,4 +355,30 @@ func (t *fillResponse) publish(o *object) {
 	}
 	close(t.done)
 	t.c.purges.applyRecent(o, m)
+}
+
+// isICY reports whether a response comes from an Icecast or SHOUTcast stream.
+func isICY(h http.Header) bool {
+	for name := range h {
+		if strings.HasPrefix(name, "Icy-") {
+			return true
+		}
+	}
+	return false
+}
+
+// traitsOf returns the traits of the object that the fill is about to store.
+func (t *fillResponse) traitsOf(m *objectMetadata) popularity.Traits {
+	traits := popularity.Traits{IsLive: m.Class.IsLive()}
+	if m.Class == media.Segment {
+		traits = t.c.live.TraitsOf(m.key(), m.Path)
+	}
+	if traits.IsLive || t.c.env.Neighbors.Edges == nil { // without Edges, each edge fills from the origin
+		return traits
+	}
+	if key := proxy.SharedKey(t.c.withOwner(t.ctx, t.request)); key != "" {
+		_, isOwner := t.c.env.Peers.Owner(key)
+		traits.IsCopy = !isOwner
+	}
+	return traits
 }

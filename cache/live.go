@@ -8,7 +8,6 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/purge"
@@ -23,29 +22,6 @@ import (
 type latestPlaylist struct {
 	object   weak.Pointer[object]   // weak, because the RAM tier stops counting an evicted object
 	position *media.PlaylistSummary // without its URIs
-}
-
-// applyMediaRules adjusts an RFC 9111 verdict by the HLS and DASH rules.
-func (c *Cache) applyMediaRules(
-	cl media.FileClass, info *media.PlaylistSummary, m *objectMetadata, v rules.Cacheability, a *fillRequest,
-) rules.Cacheability {
-	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
-		return v
-	}
-	if len(a.Header["Authorization"]) > 0 && !v.Shared {
-		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
-	}
-	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
-	if !v.Explicit { // parsing the dates is 2% of the CPU of a small miss
-		r.FileAge, r.HasFileAge = m.fileAge()
-	}
-	return c.live.Adjust(r, v)
-}
-
-// fileAge returns how long the file had been unchanged when the origin sent it. ok is false if that is unknown.
-func (m *objectMetadata) fileAge() (age time.Duration, ok bool) {
-	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")
-	return rules.DateOf(m.Header, m.Answered).Sub(changed), ok
 }
 
 // directivesOf returns the Cache-Control directives of a request with the key k. It drops a player's no-cache for a
@@ -240,12 +216,6 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 	}
 	return nil, nil
 }
-
-// key returns the cache key of the object.
-func (m *objectMetadata) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
-
-// streamName returns the name by which the stream tracker knows the object.
-func (m *objectMetadata) streamName() string { return m.key().Stream() }
 
 // onAccess marks the object's stream as watched and prefetches the next segments. It is called at most once a second
 // per object.

@@ -4,9 +4,12 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
+	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy/playlist"
 )
 
 // A lookupRequest holds the parts of a request that select a cached object.
@@ -95,4 +98,108 @@ func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *object
 		return nil, nil
 	}
 	return o, m
+}
+
+// isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
+// That is any unsatisfiable range, or a partly satisfiable one of an object that may be growing.
+func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d rules.RequestDirectives) bool {
+	headers := viewerHeader["Range"]
+	if len(headers) != 1 || m.Size < 0 || m.Status != http.StatusOK || d.OnlyIfCached ||
+		rules.IsSimpleRangeWithin(headers[0], m.Size) || time.Since(m.Answered) < live.SizeTTL ||
+		!rules.IfRangeMatches(viewerHeader, m.Header) {
+		return false
+	}
+	specs, ok := rules.ParseRange(headers[0])
+	if !ok {
+		return false
+	}
+	if spans, whole := rules.Resolve(specs, m.Size); len(spans) == 0 && !whole {
+		return true
+	}
+	last := specs[len(specs)-1]
+	return last.From >= 0 && last.To > m.Size && last.To < live.OpenRangeEnd && c.mayGrow(m)
+}
+
+// isRefetchTooLarge reports whether the viewer requests bytes past the end of a large cached object that cannot be
+// fetched in slices. A fill would have to download the whole object again.
+func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.RequestDirectives) bool {
+	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
+}
+
+// mayGrow reports whether the file may still be appended to: a live playlist lists it, or it had just been modified
+// when it was fetched.
+func (c *Cache) mayGrow(m *objectMetadata) bool {
+	if of := c.live.Streams.Lookup(m.streamName()); of != nil && of.Live() {
+		return true
+	}
+	age, ok := m.fileAge()
+	return ok && age < 10*time.Second
+}
+
+const (
+	// maxJoinDelay is how long after the start of a continuous live stream, such as HTTP radio, a new viewer may still
+	// get it from its first byte. Viewers that arrive within that time share one origin request.
+	maxJoinDelay = 2 * time.Second
+	// maxNumberedJoinDelay is used instead of maxJoinDelay if the file name ends in a number, because such a file may
+	// be a media segment and not a continuous stream.
+	maxNumberedJoinDelay = 4 * time.Second
+)
+
+// isOngoingBroadcast reports whether o is a continuous live stream that started too long ago for a new viewer to join
+// at its first byte. Radio and TV over HTTP look like files without a Content-Length. They are recognized by their low
+// bit rate, by the lack of a validator, and because neither their name nor a playlist marks them as a segment.
+func (c *Cache) isOngoingBroadcast(o *object, m *objectMetadata, now time.Time) bool {
+	if !m.mayBeBroadcast() {
+		return false
+	}
+	since := now.Sub(m.Answered)
+	if since < maxJoinDelay || since < maxNumberedJoinDelay && live.EndsInNumber(m.Path) {
+		return false
+	}
+	return c.live.ManifestOf(m.streamName()) == nil && o.IsRealTime(since)
+}
+
+// mayBeBroadcast reports whether the object's headers and name are consistent with a continuous live stream.
+func (m *objectMetadata) mayBeBroadcast() bool {
+	return m.Size < 0 && m.Class == media.Segment && !m.Verdict.Explicit && rules.ConditionalHeader(m.Header) == nil &&
+		!playlist.IsSegmentName(m.Path)
+}
+
+// A link that drops every packet fails a fill only after its timeout. Media that would then be served stale is served
+// sooner, while the fill goes on.
+
+const (
+	// staleWait is how long a request waits for a revalidation before it gets the stale object.
+	staleWait = time.Second
+	// silenceTTL is how long after such a wait other requests skip theirs, unless the upstream responds. A player
+	// needs several files in a row to start.
+	silenceTTL = 5 * time.Second
+)
+
+// canStandIn reports whether the expired object of f may be served before its revalidation has failed.
+func (v *viewerRequest) canStandIn(f *lookupResult, d rules.RequestDirectives, now time.Time) bool {
+	if !f.isApplicable || f.object.wasRefused.Load() || d != noDirectives {
+		return false
+	}
+	m := f.meta
+	isMedia := m.Status == http.StatusOK && v.c.hasMediaRules(m.Class) && !m.Class.IsLive()
+	// A purge or a restart of the stream leaves no lifetime, and a file that may have been incomplete gets a short one.
+	isTrusted := m.Verdict.Fresh > live.MinCompleteAge || m.Verdict.Fresh > 0 && m.Verdict.Explicit
+	if !isMedia || !isTrusted || m.needsVerdict(now) {
+		return false
+	}
+	u := f.object.Usage()
+	return max(u.Memory, u.Disk) >= m.Size && m.Verdict.CanServeOnError(m.age(now), true)
+}
+
+// isUpstreamSilent reports whether a request has recently waited staleWait in vain, with no response since.
+func (c *Cache) isUpstreamSilent(now time.Time) bool { return now.UnixNano() < c.silentUntil.Load() }
+
+// noteRefusal keeps the cached object from standing in once the origin has withheld it from any viewer. An origin that
+// takes longer than staleWait to refuse would otherwise never be obeyed.
+func (f *cacheFill) noteRefusal(res *http.Response) {
+	isFile := res.StatusCode < http.StatusMultipleChoices && !sharing.IsHTML(res.Header)
+	if f.cached != nil && !isFile && res.StatusCode != http.StatusNotModified && !sharing.IsFailure(res) {
+		f.cached.wasRefused.Store(true)
+	}
 }

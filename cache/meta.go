@@ -9,6 +9,7 @@ import (
 
 	"weir/cache/internal/popularity"
 	"weir/cache/internal/sharing"
+	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -40,13 +41,13 @@ type objectMetadata struct {
 
 	Accepted time.Time `json:",omitzero"` // when the origin last accepted the credentials; see verdict.go
 
-	Audience popularity.Traits `json:",omitzero"` // see popularity.go
+	Audience popularity.Traits `json:",omitzero"` // see traitsOf
 
 	// See denial.go. An object that has one of these set is not written to disk.
 	SharedID   string `json:",omitempty"` // the ID of the shared key, if Key is a viewer's full key
 	NeedsQuery bool   `json:",omitempty"` // a viewer with ignored parameters needs its full key
 
-	ThrottledUntil time.Time `json:",omitzero"` // see fill_error.go
+	ThrottledUntil time.Time `json:",omitzero"` // see isThrottled
 }
 
 // MarshalJSON leaves out the unkeyed parameters, which may hold a viewer's token.
@@ -86,3 +87,23 @@ func (m *objectMetadata) redactedVariant() string {
 	}
 	return b.String()
 }
+
+// key returns the cache key of the object.
+func (m *objectMetadata) key() keys.Key { return keys.Key{ID: m.Key, Query: m.Query} }
+
+// streamName returns the name by which the stream tracker knows the object.
+func (m *objectMetadata) streamName() string { return m.key().Stream() }
+
+// fileAge returns how long the file had been unchanged when the origin sent it. ok is false if that is unknown.
+func (m *objectMetadata) fileAge() (age time.Duration, ok bool) {
+	changed, ok := rules.HeaderDate(m.Header, "Last-Modified")
+	return rules.DateOf(m.Header, m.Answered).Sub(changed), ok
+}
+
+// warmUserAgent identifies the requests of weir warm, whose objects are stored however unpopular they are.
+const warmUserAgent = "weir warm"
+
+// Traits provides the store with what the fill knew about the object's audience.
+func (m *objectMetadata) Traits() popularity.Traits { return m.Audience }
+
+var _ popularity.TraitsProvider = (*objectMetadata)(nil)
