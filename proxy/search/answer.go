@@ -42,7 +42,7 @@ const (
 
 // OfRTSP classifies the status of the response to an RTSP request.
 func OfRTSP(method string, status int, retryAfter time.Duration) Answer {
-	verdict := verdictOf(status)
+	verdict := OfStatus(status)
 	switch {
 	case status != http.StatusBadRequest:
 	case method == "DESCRIBE": // MediaMTX, for a path that it has no configuration for
@@ -55,7 +55,7 @@ func OfRTSP(method string, status int, retryAfter time.Duration) Answer {
 
 // OfHTTP classifies the response to an HTTP request.
 func OfHTTP(res *http.Response) Answer {
-	status, verdict := res.StatusCode, verdictOf(res.StatusCode)
+	status, verdict := res.StatusCode, OfStatus(res.StatusCode)
 	if verdict == Served {
 		return Answer{Verdict: Served, Status: status}
 	}
@@ -89,8 +89,8 @@ func ParseRetryAfter(value string) time.Duration {
 	return time.Duration(seconds) * time.Second
 }
 
-// verdictOf classifies the status codes that RTSP and HTTP have in common.
-func verdictOf(status int) Verdict {
+// OfStatus classifies the status codes that RTSP and HTTP have in common.
+func OfStatus(status int) Verdict {
 	switch status {
 	case http.StatusNotFound, http.StatusGone:
 		return Lacks

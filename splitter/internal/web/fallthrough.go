@@ -145,14 +145,19 @@ func (w *nextHandlerWriter) WriteHeader(code int) {
 	}
 }
 
+// isMissing reports whether a status may mean that there is no such file. A web server may hide that with 403.
+func isMissing(code int) bool {
+	return search.OfStatus(code) == search.Lacks || code == http.StatusForbidden
+}
+
 // mayBeStream reports whether a response leaves the URL to a stream.
 func (w *nextHandlerWriter) mayBeStream(code int) bool {
-	switch verdict := search.OfHTTP(&http.Response{StatusCode: code}).Verdict; {
-	case verdict == search.Lacks, code == http.StatusForbidden: // a web server may hide a missing file
+	switch {
+	case isMissing(code):
 		return true
 	case code >= http.StatusInternalServerError:
 		return !w.wasPresent
-	case verdict == search.Full:
+	case search.OfStatus(code) == search.Full:
 		return !w.wasPresent && w.hasStream()
 	}
 	return code == http.StatusMethodNotAllowed && w.isPost

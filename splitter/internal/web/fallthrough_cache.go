@@ -68,11 +68,10 @@ func (n *fileExistenceCache) hasFailed(key uint64) bool {
 // recordError caches the next mode's error status for a file: for absentTTL if the file is missing or forbidden, and
 // for the shorter errorTTL if the origin has failed.
 func (n *fileExistenceCache) recordError(key uint64, code int) {
-	switch code {
-	case http.StatusNotFound, http.StatusGone, http.StatusForbidden, http.StatusMethodNotAllowed:
-		n.absent.Add(key, notFoundResponse{code, time.Now().Add(absentTTL)})
+	ttl := errorTTL
+	if isMissing(code) || code == http.StatusMethodNotAllowed {
+		ttl = absentTTL
 		n.present.Remove(key)
-	default:
-		n.absent.Add(key, notFoundResponse{code, time.Now().Add(errorTTL)})
 	}
+	n.absent.Add(key, notFoundResponse{code, time.Now().Add(ttl)})
 }
