@@ -3,6 +3,7 @@ package edge
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"weir/passthrough"
 	"weir/proxy"
@@ -17,7 +18,7 @@ func (c *Config) unusedOriginAlerts(balancer *passthrough.Balancer) alert.Source
 	switch {
 	case slices.Equal(modes, []string{"cache"}):
 		missing["rtsp"] = "splitter or passthrough"
-	case slices.Equal(modes, []string{"splitter"}) && c.Flags.Lookup("vod").Value.String() == "":
+	case slices.Equal(modes, []string{"splitter"}) && !slices.ContainsFunc(c.vod.Titles, mayUseOrigin):
 		missing["http"] = "cache or passthrough"
 	}
 	return func() (all []alert.Alert) {
@@ -41,3 +42,6 @@ func (c *Config) unusedOriginAlerts(balancer *passthrough.Balancer) alert.Source
 		return all
 	}
 }
+
+// mayUseOrigin reports whether a value of -vod may name files at an -origin.
+func mayUseOrigin(mount string) bool { return !strings.Contains(mount, "=file:") }
