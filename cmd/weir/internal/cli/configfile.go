@@ -95,7 +95,7 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 		return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", n)
 	}
 	names := map[string]string{} // a key may also be an alias, or spelled like an environment variable
-	visitSettings(fs, func(f *flag.Flag) {
+	fs.VisitAll(func(f *flag.Flag) {
 		for _, name := range spellings(f.Name) {
 			names[name], names[envName(name)] = f.Name, f.Name
 		}
@@ -116,7 +116,7 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 	given := setFlags(fs)
 	for _, s := range p.Settings {
 		f := fs.Lookup(s.Name)
-		if f == nil {
+		if f == nil || isArgument(f) {
 			if !isShared {
 				p.rejectKey(fs, s)
 			}

@@ -161,10 +161,10 @@ func editDistance(a, b string) int {
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)
-	visitSettings(fs, func(f *flag.Flag) {
+	fs.VisitAll(func(f *flag.Flag) {
 		for _, name := range spellings(f.Name) {
 			value := os.Getenv(envName(name))
-			if value == "" || slices.Contains(given, f.Name) {
+			if value == "" || isArgument(f) || slices.Contains(given, f.Name) {
 				continue
 			}
 			if err := fs.Set(f.Name, value); err != nil {
@@ -187,13 +187,9 @@ func (a *Argument) Set(s string) error {
 
 func (a *Argument) String() string { return string(*a) }
 
-// visitSettings visits the flags that the environment and the configuration file may set.
-func visitSettings(fs *flag.FlagSet, visit func(*flag.Flag)) {
-	fs.VisitAll(func(f *flag.Flag) {
-		if _, ok := f.Value.(*Argument); !ok {
-			visit(f)
-		}
-	})
+func isArgument(f *flag.Flag) bool {
+	_, ok := f.Value.(*Argument)
+	return ok
 }
 
 // setFlags returns the names of the flags that have been set.
