@@ -77,9 +77,13 @@ func (s *Server) newCatalog() streamCatalog {
 		others = append(others, path)
 	}
 	for path, status := range s.failingStreams() {
-		if r, ok := c.running[path]; ok && r.Status.State != stream.Failed {
+		switch r, isRunning := c.running[path]; {
+		case c.state(path) == stream.Failed:
+		case isRunning:
 			r.Status = status
 			c.running[path] = r
+		default:
+			c.active[path] = status
 		}
 	}
 	for _, path := range c.ladders { // one without viewers has no feed, but is live if a member is

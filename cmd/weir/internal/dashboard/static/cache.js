@@ -23,9 +23,8 @@ function tiles(cache) {
   return [
     tile('Hit ratio since the start', 'hit_ratio' in cache ? formatPercent(cache.hit_ratio) : '–', 'of the bytes'),
     tile('Hits', formatCount(hits), `${formatCount(cache.stale)} stale`),
-    tile('Cached errors', formatCount(cache.errors), 'sent'),
     tile('Misses', formatCount(cache.misses), `${formatCount(cache.passed)} passed`),
-    tile('Objects', formatCount(cache.objects)),
+    tile('Objects', formatCount(cache.objects), cache.errors > 0 && `${formatCount(cache.errors)} errors sent`),
     usage('Memory', cache.memory_bytes, cache.memory_limit_bytes),
     usage('Disk', cache.disk_bytes, cache.disk_limit_bytes),
   ];
