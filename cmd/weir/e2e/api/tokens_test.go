@@ -18,6 +18,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 )
@@ -84,6 +85,29 @@ func TestRevokedKeyEndsOnlyItsPublisherAtAnyEdge(t *testing.T) {
 	late := newClient(t, append(flags, "c", "-cluster.join", seed)...)
 	proxytest.WaitFor(t, "a new edge knows both revocations", func() bool {
 		return strings.Count(string(late.do(200, "listTokens", "", "")), `"revoked":true`) == 2
+	})
+}
+
+// The ID in a viewer's row revokes a link that is not recorded, also at another edge than the viewer's.
+func TestViewersTokenIsRevokedByID(t *testing.T) {
+	t.Parallel()
+	flags := []string{
+		"-source", "/live/a=" + edgetest.Origin(t, origintest.Options{}).URL() + "/live/clock",
+		"-admission.keys", signingKeys(t), "-cluster.listen", "127.0.0.1:0",
+		"-cluster.key-file", proxytest.File(t, "keys", []byte(strings.Repeat("5a", 32))), "-cluster.name",
+	}
+	a := newClient(t, append(flags, "a")...)
+	seed := result[api.Cluster](a, "getCluster", "", "").Nodes[0].Address
+	b := newClient(t, append(flags, "b", "-cluster.join", seed)...)
+	link := a.issue(`{"path":"/live/a","for":"1h"}`)
+	a.wantBody("listTokens", "", `"total":0`)
+	proxytest.Dial(t, link.URLs["rtsp"]).Watch()
+	viewers := func() []api.Viewer { return result[api.ListPage[api.Viewer]](b, "listViewers", "", "").Items }
+	proxytest.WaitFor(t, "b lists the viewer", func() bool { return len(viewers()) == 1 })
+	b.do(404, "revokeToken", "0123456789abcdef", "")
+	b.do(204, "revokeToken", viewers()[0].TokenID, "")
+	proxytest.WaitFor(t, "the link is refused, and its viewer is gone", func() bool {
+		return a.statusWith(link.Token) == 403 && len(viewers()) == 0
 	})
 }
 
