@@ -300,10 +300,8 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 		if h := findHit(c.handler, &q.request); h != nil {
 			c.rules = c.f.rules.Load().AppendMatches(c.rules[:0], r.path)
 			rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
-			q.record = c.f.newRecord(&q.viewer, c.addr.Addr(), r.get)
-			q.record.Start, q.record.Protocol = start, "HTTP/1.1"
-			c.f.noteUntrustedProxy(c.addr, r.get)
-			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules}, &q.record)
+			rec := c.beginRecord(&r, &q.viewer, start)
+			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules}, rec)
 		}
 	}
 	c.checked = &q.viewer
@@ -328,7 +326,7 @@ func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastRespons
 	return h
 }
 
-// writeHit sends a response. It fails if the client stalls, but not if it is merely slow.
+// writeHit sends a response, and ends its record. It fails if the client stalls, but not if it is merely slow.
 func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy, rec *outcome.Record) (err error) {
 	var sent int64
 	rec.Status = outcome.StatusClosed
@@ -338,7 +336,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy, rec *
 		if err != nil {
 			rec.Reason = cmp.Or(rec.Reason, reasonOfWriteError(err))
 		}
-		c.f.outcomes.Add(rec)
+		c.endRecord(rec)
 	}()
 	if h.Wait != nil {
 		h.Wait(c.requestCtx)                       // a disconnect is noticed only afterward

@@ -183,12 +183,11 @@ func (r *fastPathRequest) get(name string) string {
 	return r.headers[i].value
 }
 
-// A fastPathArgs holds the request, the viewer and the record of a hit, so that all take one allocation. Its only
+// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. A hit's only
 // other allocations are the copies of the request's text.
 type fastPathArgs struct {
 	request proxy.FastRequest
 	viewer  proxy.Viewer
-	record  outcome.Record
 }
 
 func (r *fastPathRequest) method() string {

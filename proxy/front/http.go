@@ -260,6 +260,9 @@ func (f *Front) requestAddr(r *http.Request) netip.AddrPort {
 
 // remoteAddr returns the remote address of r's connection.
 func remoteAddr(r *http.Request) netip.AddrPort {
+	if c, ok := r.Context().Value(connContextKey{}).(*fastPathConn); ok {
+		return c.addr
+	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/netip"
 	"os"
+	"sync"
 	"time"
 
 	"weir/proxy"
@@ -46,6 +47,22 @@ func (f *Front) beginRecord(r *http.Request, v *proxy.Viewer, start time.Time) *
 		f.noteUntrustedProxy(remote, headerGetter(r))
 	}
 	return &rec
+}
+
+// hitRecords holds the records of fast-path responses, since new memory is not in the CPU's caches.
+var hitRecords = sync.Pool{New: func() any { return new(outcome.Record) }}
+
+func (c *fastPathConn) beginRecord(r *fastPathRequest, v *proxy.Viewer, start time.Time) *outcome.Record {
+	rec := hitRecords.Get().(*outcome.Record)
+	*rec = c.f.newRecord(v, c.addr.Addr(), r.get)
+	rec.Start, rec.Protocol = start, "HTTP/1.1"
+	c.f.noteUntrustedProxy(c.addr, r.get)
+	return rec
+}
+
+func (c *fastPathConn) endRecord(rec *outcome.Record) {
+	c.f.outcomes.Add(rec)
+	hitRecords.Put(rec)
 }
 
 // reasonOfWriteError returns why a response has ended early on the client's side.

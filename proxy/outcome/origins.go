@@ -39,6 +39,7 @@ func NewOriginMetrics(reg prometheus.Registerer) *OriginMetrics {
 type OriginMeter struct {
 	label     string
 	results   *prometheus.CounterVec
+	served    prometheus.Counter // the series of nearly all requests
 	firstByte prometheus.Observer
 
 	mu     sync.Mutex
@@ -55,8 +56,10 @@ func (m *OriginMetrics) NewMeter(name string, isConfigured bool) *OriginMeter {
 	if !isConfigured {
 		name = m.names.Label(name)
 	}
-	m.results.WithLabelValues(name, "2xx", string(Served))
-	return &OriginMeter{label: name, results: m.results, firstByte: m.firstByte.WithLabelValues(name)}
+	return &OriginMeter{
+		label: name, results: m.results, served: m.results.WithLabelValues(name, "2xx", string(Served)),
+		firstByte: m.firstByte.WithLabelValues(name),
+	}
 }
 
 // Add counts an answer. wait is the time to its first byte, or 0 if there is none that says anything about the origin.
@@ -67,7 +70,11 @@ func (m *OriginMeter) Add(a search.Answer, wait time.Duration) {
 	} else if isOriginFailure(a) {
 		result = Failed
 	}
-	m.results.WithLabelValues(m.label, statusClass(a.Status), string(result)).Inc()
+	if class := statusClass(a.Status); class == "2xx" {
+		m.served.Inc()
+	} else {
+		m.results.WithLabelValues(m.label, class, string(result)).Inc()
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	t := m.window.current(time.Now())

@@ -57,7 +57,8 @@ func (id RequestID) String() string { return string(id.AppendTo(make([]byte, 0, 
 // A Trace is the part of a Record that goes upstream with a request, and collects what happens there. A fill may use it
 // after the request has ended. Its methods are safe for concurrent use, and accept nil.
 type Trace struct {
-	id, parent, state []string // header values
+	id            [1]string // as a header value
+	parent, state []string
 
 	mu          sync.Mutex
 	own         upstream
@@ -76,7 +77,7 @@ type upstream struct {
 
 // NewTrace returns the trace of an HTTP request with the header h.
 func NewTrace(id RequestID, h http.Header) *Trace {
-	t := &Trace{id: []string{id.String()}}
+	t := &Trace{id: [1]string{id.String()}}
 	if parent := h[ParentHeader]; len(parent) == 1 && isID(parent[0]) {
 		t.parent = []string{strings.Clone(parent[0])}
 		if state := strings.Join(h[StateHeader], ","); state != "" && len(state) <= maxState {
@@ -105,7 +106,7 @@ func TraceOf(ctx context.Context) *Trace {
 // SetID adds the request ID to the header of the response.
 func (t *Trace) SetID(h http.Header) {
 	if t != nil {
-		h[IDHeader] = t.id
+		h[IDHeader] = t.id[:]
 	}
 }
 
@@ -114,7 +115,7 @@ func (t *Trace) SetHeaders(h http.Header) {
 	if t == nil {
 		return
 	}
-	h[IDHeader] = t.id
+	h[IDHeader] = t.id[:]
 	if t.parent != nil {
 		h[ParentHeader] = t.parent
 	}
