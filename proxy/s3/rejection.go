@@ -51,10 +51,11 @@ const (
 // their codes, and one that may not be listed denies access to each missing object. A run of errors therefore counts
 // only if the bucket no longer serves the object that it served last.
 type errorRun struct {
-	mu       sync.Mutex
-	served   string // the path of that object
-	servedAt time.Time
-	probedAt time.Time
+	mu        sync.Mutex
+	served    string // the path of that object
+	servedAt  time.Time
+	probedAt  time.Time
+	scannedAt time.Time // the last error for a name that no player requests
 
 	errors      int
 	names       []string // up to minNames
@@ -76,12 +77,16 @@ func (r *errorRun) end(served string) {
 // that is empty, and then calls end or confirm.
 func (r *errorRun) add(path string, status int, code string) (probe string, isSuspect bool) {
 	kind := playlist.Of(path)
-	if !kind.IsManifest() && !kind.IsStreamResource() && !playlist.IsMediaFile(path) {
-		return "", false // as scanners request
-	}
+	isMedia := kind.IsManifest() || kind.IsStreamResource() || playlist.IsMediaFile(path)
 	now := time.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if !isMedia {
+		if kind != playlist.Asset { // browsers request icons and posters
+			r.scannedAt = now
+		}
+		return "", false
+	}
 	if r.errors == 0 || now.Sub(r.last) > errorTTL {
 		r.errors, r.names, r.rejection, r.began = 0, nil, nil, now
 	}
@@ -94,6 +99,8 @@ func (r *errorRun) add(path string, status int, code string) (probe string, isSu
 	case r.errors < minErrors, now.Sub(r.probedAt) < probeInterval:
 		return "", false
 	case mayBeMissing && len(r.names) < minNames && r.began.Sub(r.servedAt) > errorTTL:
+		return "", false
+	case mayBeMissing && r.served == "" && now.Sub(r.scannedAt) < probeInterval: // no probe can clear a scan
 		return "", false
 	}
 	r.probedAt = now

@@ -34,7 +34,7 @@ func (s *store) send(req *http.Request) (*http.Response, error) {
 
 func TestBucketThatRejectsEverything(t *testing.T) {
 	// N in a name stands for a number. hasServed says that the bucket has worked until then.
-	f := func(s store, hasServed bool, name string, want bool) {
+	f := func(s store, hasServed bool, names string, want bool) {
 		synctest.Test(t, func(t *testing.T) {
 			base := &url.URL{Scheme: "http", Host: "s3.test", Path: "/b", User: url.UserPassword("k", "s")}
 			b, err := New(base, "auto")
@@ -49,12 +49,14 @@ func TestBucketThatRejectsEverything(t *testing.T) {
 				get(&store{}, "good.ts")
 			}
 			for i := range 20 {
-				get(&s, strings.Replace(name, "N", fmt.Sprint(i), 1))
+				for name := range strings.FieldsSeq(names) {
+					get(&s, strings.Replace(name, "N", fmt.Sprint(i), 1))
+				}
 				<-time.After(time.Second)
 			}
 			r := b.Rejection()
 			if (r != nil) != want || want && !strings.Contains(r.Error(), s.code) || s.probes > 2 {
-				t.Errorf("%+v, %s: the rejection is %v", s, name, r)
+				t.Errorf("%+v, %s: the rejection is %v", s, names, r)
 			}
 			get(&store{}, "good.ts")
 			if r := b.Rejection(); r != nil {
@@ -71,6 +73,6 @@ func TestBucketThatRejectsEverything(t *testing.T) {
 	f(locked, false, "N/i.m3u8", true)
 	f(locked, true, "i.m3u8", true)
 	f(unlisted, false, "event.m3u8", false)
-	f(unlisted, false, "N.php", false)
+	f(unlisted, false, "N.mp4 N.php N/i.m3u8", false)
 	f(unlisted, true, "N/i.m3u8", false)
 }
