@@ -21,6 +21,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
 	"weir/proxy/admin"
+	"weir/proxy/problem"
 )
 
 const (
@@ -139,6 +140,10 @@ func (c *adminClient) decode(res *http.Response, r adminRequest, result any) err
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
 	if err != nil {
 		return err
+	}
+	var details problem.Details
+	if res.Header.Get("Content-Type") == "application/problem+json" && json.Unmarshal(text, &details) == nil {
+		text = []byte(details.Detail)
 	}
 	message := strings.Map(cli.SanitizeRune, strings.TrimSpace(string(text[:min(len(text), 300)])))
 	switch code := res.StatusCode; {
