@@ -174,7 +174,7 @@ func (c *Cache) renderHeader(m *objectMetadata) []byte {
 	limitLiveLifetime(headers, m, m.Query)
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
-	delete(headers, outcome.IDHeader) // that of the fill
+	delete(headers, outcome.IDHeader) // older releases have stored it
 	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
 	return forward.AppendFields([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
 }

@@ -148,6 +148,7 @@ func (f *cacheFill) run() {
 		return
 	}
 	defer res.Body.Close() //nolint:errcheck // read-only
+	outcome.RemoveEcho(res.Header)
 	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
 	isBlankMedia := f.request.Class != media.Other && forward.IsBlank(res)
 	if isBlankMedia {

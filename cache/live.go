@@ -14,6 +14,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 )
 
@@ -182,6 +183,7 @@ func (c *Cache) prefetchFile(t keys.RequestTarget, host string) {
 	if !c.sharing.CanPrefetch(&a.Request) || c.optionsOf(a.Path).isBypassed {
 		return
 	}
+	a.trace = new(outcome.Trace)                              // for the viewers that join the fill
 	if _, isRanged := c.live.OwnerKeyOf(a.Key.ID); isRanged { // players request only parts of it
 		return
 	}

@@ -15,6 +15,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 // A responseBodyPlan describes which bytes of an object a response carries.
@@ -274,6 +275,9 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	defer r.Close()
 	r.IsWarming = w.req.UserAgent() == warmUserAgent
 	r.Fetch = w.sliceFetcher(b.o, m, s)
+	if i == 0 && b.code < http.StatusBadRequest { // the splitter may hold an error back, and then wait for a stream
+		outcome.TraceOf(w.req.Context()).AwaitBody(now)
+	}
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {
 		return false, err

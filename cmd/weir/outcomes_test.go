@@ -30,6 +30,9 @@ func requestID(t *testing.T, url string, header ...string) string {
 	res, err := http.DefaultClient.Do(req)
 	proxytest.Must(t, err)
 	defer res.Body.Close()
+	if res.Header["Cache-Status"] != nil && res.Header["Traceparent"] != nil {
+		t.Errorf("%s: the cache shares a trace context", url)
+	}
 	proxytest.ReadAll(t, res.Body)
 	return strings.Join(res.Header.Values("X-Request-ID"), " ")
 }
@@ -51,7 +54,9 @@ func TestProgramReportsFailingViewers(t *testing.T) {
 			t.Parallel()
 			var isBroken atomic.Bool
 			origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-				if isBroken.Load() && r.URL.Path != "/" {
+				if r.URL.Path == "/cut/1.ts" {
+					w.Header().Set("Content-Length", "1000")
+				} else if isBroken.Load() && r.URL.Path != "/" {
 					w.WriteHeader(http.StatusBadGateway)
 				}
 				io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:60\n") //nolint:errcheck // the edge reports it
@@ -84,6 +89,10 @@ func TestProgramReportsFailingViewers(t *testing.T) {
 			awaitLine(t, tail, "502 HTTP/1.1 GET /live/1.ts", "reason=origin-status")
 			id := requestID(t, p.http+"/live/2.ts", "User-Agent", "Box\u009b2J")
 			awaitLine(t, tail, "/live/2.ts", "origin="+name, "id="+id, "agent=Box\ufffd2J")
+
+			harness.ResponseContains(p.http+"/cut/1.ts", "200", "")
+			awaitLine(t, tail, "/cut/1.ts")
+			awaitBody(t, p.admin+"/metrics", `{origin="`+name+`",result="failed",status="none"}`)
 		})
 	}
 }
@@ -97,6 +106,7 @@ func TestProgramsPassTheRequestIDOn(t *testing.T) {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		seen.Store(r.Header.Get("X-Request-ID"), r.Header.Get("Traceparent"))
 		w.Header().Set("X-Request-ID", r.Header.Get("X-Request-ID"))
+		w.Header().Set("Traceparent", r.Header.Get("Traceparent"))
 		w.Header().Set("Vary", "X-Request-ID")
 		w.Header().Set("Cache-Control", "max-age=600")
 		w.Header().Set("Etag", `"1"`)
@@ -133,7 +143,10 @@ func TestProgramsPassTheRequestIDOn(t *testing.T) {
 
 func TestProgramRecordsSessions(t *testing.T) {
 	t.Parallel()
-	for mode, missing := range map[string]string{"splitter": "not-found", "passthrough": "origin-status"} {
+	for mode, want := range map[string]struct{ missing, end string }{
+		"splitter":    {"not-found", `"failed","reason":"truncated"`},
+		"passthrough": {"origin-status", `"reason":"origin-closed"`},
+	} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
 			origin := edgetest.Origin(t, origintest.Options{})
@@ -146,10 +159,10 @@ func TestProgramRecordsSessions(t *testing.T) {
 			second := proxytest.Dial(t, url)
 			second.Request(200, "DESCRIBE", url)
 			second.Request(453, "SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)
-			awaitLine(t, p.Process, `"status":404`, `"rejected","reason":"`+missing, name)
+			awaitLine(t, p.Process, `"status":404`, `"rejected","reason":"`+want.missing, name)
 			awaitLine(t, p.Process, `"status":453`, `"limited","reason":"full"`, "-admission.max-viewers")
 			origin.Die()
-			awaitLine(t, p.Process, `"method":"PLAY"`, `"failed","reason":"truncated"`, name)
+			awaitLine(t, p.Process, `"method":"PLAY"`, want.end, name)
 			if n := strings.Count(p.Output(), `"request_id"`); n != 3 {
 				t.Errorf("%d records, want 3:\n%s", n, p.Output())
 			}

@@ -19,7 +19,6 @@ import (
 	"weir/proxy/login"
 	"weir/proxy/moment"
 	"weir/proxy/outcome"
-	"weir/proxy/search"
 	"weir/proxy/tcp"
 )
 
@@ -320,7 +319,7 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
 		d.recorder.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
 		if err != nil {
-			d.recorder.metrics.meterOf(o).Add(search.Answer{Verdict: search.Broken}, 0)
+			d.recorder.metrics.meterOf(o).AddFailure()
 		}
 	}
 	return c, err

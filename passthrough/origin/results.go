@@ -29,11 +29,14 @@ func (m *metrics) countResponse(o *origin, out *http.Request, res *http.Response
 	switch {
 	case err == nil:
 		m.meterOf(o).Add(search.OfHTTP(res), elapsed)
+		if body, ok := res.Body.(*httpclient.Body); ok && !body.IsBuffered() {
+			body.OnBreak(m.meterOf(o).AddFailure)
+		}
 	case isDialError(err):
 	case errors.Is(out.Context().Err(), context.Canceled) && !errors.Is(err, httpclient.ErrHedged):
 		m.meterOf(o).AddCanceled(elapsed)
 	default:
-		m.meterOf(o).Add(search.Answer{Verdict: search.Broken}, 0)
+		m.meterOf(o).AddFailure()
 	}
 }
 

@@ -3,6 +3,8 @@ package relay
 import (
 	"errors"
 	"fmt"
+	"io"
+	"syscall"
 
 	"go.uber.org/zap"
 
@@ -94,12 +96,14 @@ func (uc *upstreamConn) failSessions(err error) {
 	uc.endSessions("the connection to the origin closed")
 }
 
-// interruptSessions records that the sessions end because of their origin, unless that has ended the stream.
+// interruptSessions records that the sessions end because of their origin. If that has merely closed the connection,
+// a crash looks like the end of a broadcast, and is left to the health check.
 func (uc *upstreamConn) interruptSessions(cause error) {
-	if errors.Is(cause, errEnded) {
-		return
+	reason := outcome.Truncated
+	if errors.Is(cause, errEnded) || errors.Is(cause, io.ErrUnexpectedEOF) || errors.Is(cause, syscall.ECONNRESET) {
+		reason = outcome.OriginClosed
 	}
 	for _, s := range uc.listSessions() {
-		outcome.TraceOfSession(s.usage.ticket).Interrupt(outcome.Truncated)
+		outcome.TraceOfSession(s.usage.ticket).Interrupt(reason)
 	}
 }

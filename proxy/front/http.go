@@ -108,6 +108,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(refusalWriter{w, rules, rec}, r, err)
 		return
 	}
+	f.outcomes.Begin(rec)
 	f.serve(w, r, path, rules, rec)
 }
 
@@ -166,7 +167,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	defer s.closeOnPanic()
 	s.guard = responseGuard{
 		ResponseWriter: w, ctx: ctx, socket: s.socket, isHead: r.Method == http.MethodHead,
-		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy, outcome: rec, lastProgress: rec.Start,
+		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy, outcome: rec,
 	}
 	isComplete := false
 	defer func() { s.guard.completeRecord(isComplete, s.finish()) }()

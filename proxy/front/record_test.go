@@ -64,10 +64,11 @@ func TestRequestsAreRecorded(t *testing.T) {
 	f("/1.ts", short, refuse, "503 12 origin-down")
 	f("/1.ts", short, both(hang, refuse), "499 12 closed")
 	f("/1.ts", short, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, "500 0 truncated")
+	f("/1.ts", long, both(hang, refuse), "499 12 origin-slow")
 	f("/i.m3u8", short, hang, "499 0 closed")
 	f("/i.m3u8", long, hang, "499 0 origin-slow")
 	f("/i.m3u8?_HLS_msn=7", long, hang, "499 0 closed")
 	f("/chat/poll", long, hang, "499 0 closed")
-	f("/a/../b", short, nil, "400 0 bad-request")
+	f("/a/../b", short, nil, "400 12 bad-request")
 	f(readyPath, short, nil, "")
 }

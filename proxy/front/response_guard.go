@@ -8,13 +8,11 @@ import (
 	"net"
 	"net/http"
 	"strconv"
-	"strings"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/optional"
 	"weir/proxy/outcome"
-	"weir/proxy/playlist"
 )
 
 // A responseGuard is the ResponseWriter below every handler. It follows the response, so that the front can abort one
@@ -40,8 +38,7 @@ type responseGuard struct {
 	isHijacked       bool
 	hijackedAt       int64 // the bytes that the socket had written by then
 	writeErr         error
-	lastProgress     time.Time // the start of the request, or the end of the last write
-	isAbandoned      bool      // the handler has failed because the client had left
+	isAbandoned      bool // the handler has failed because the client had left
 }
 
 // Unwrap is for [http.ResponseController].
@@ -98,7 +95,7 @@ func (w *responseGuard) RecordRefusal(r *proxy.Refusal) {
 
 // Write implements [http.ResponseWriter].
 func (w *responseGuard) Write(b []byte) (int, error) {
-	w.begin(http.StatusOK)
+	w.beginWrite()
 	n, err := w.ResponseWriter.Write(b)
 	w.record(int64(n), err)
 	return n, err
@@ -106,7 +103,7 @@ func (w *responseGuard) Write(b []byte) (int, error) {
 
 // ReadFrom implements [io.ReaderFrom], for sendfile and splice.
 func (w *responseGuard) ReadFrom(r io.Reader) (int64, error) {
-	w.begin(http.StatusOK)
+	w.beginWrite()
 	n, err := io.Copy(w.ResponseWriter, r)
 	w.record(n, err)
 	return n, err
@@ -117,18 +114,25 @@ func (w *responseGuard) Flush() { _ = w.FlushError() }
 
 // FlushError is for [http.ResponseController].
 func (w *responseGuard) FlushError() error {
-	w.begin(http.StatusOK)
+	w.beginWrite()
 	w.isFlushed = true
 	err := http.NewResponseController(w.ResponseWriter).Flush()
 	w.record(0, err)
 	return err
 }
 
+func (w *responseGuard) beginWrite() {
+	w.begin(http.StatusOK)
+	if !w.isAbandoned {
+		w.outcome.Trace.AwaitBody(time.Time{})
+	}
+}
+
 func (w *responseGuard) record(n int64, err error) {
 	w.written += n
 	w.writeErr = cmp.Or(w.writeErr, err)
-	if w.written < w.length {
-		w.lastProgress = time.Now()
+	if w.written < w.length { // a body of unknown length may pause
+		w.outcome.Trace.AwaitBody(time.Now())
 	}
 }
 
@@ -136,6 +140,8 @@ func (w *responseGuard) record(n int64, err error) {
 func (w *responseGuard) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 	c, buffered, err := http.NewResponseController(w.ResponseWriter).Hijack()
 	if err == nil {
+		w.outcome.Trace.SetID(w.Header()) // for a 101 that is relayed
+		w.outcome.Trace.AwaitBody(time.Time{})
 		w.isHijacked, w.hijackedAt = true, w.socket.written.Load()
 		w.allowClose()
 	}
@@ -198,30 +204,10 @@ func (w *responseGuard) completeRecord(isComplete, wasStopped bool) {
 		rec.Status, rec.Reason = http.StatusInternalServerError, outcome.Truncated
 	case w.ctx.Err() == nil:
 		rec.Reason = outcome.Truncated
-	case w.hasStalled():
+	case rec.HasStalled():
 		rec.Reason = proxy.OriginSlow
 	default:
 		rec.Reason = outcome.Closed
-	}
-}
-
-// hasStalled reports whether a client that has left had long been waiting for an origin. That is normal for a blocking
-// reload, for a long poll, and within a body of unknown length.
-func (w *responseGuard) hasStalled() bool {
-	rec := w.outcome
-	if time.Since(w.lastProgress) < outcome.StallDelay || !rec.Trace.HasUpstream() {
-		return false
-	}
-	if rec.Status != outcome.StatusClosed {
-		return w.length >= 0
-	}
-	switch kind := playlist.Of(rec.Viewer.Path); {
-	case kind.IsManifest():
-		return !strings.Contains(rec.Viewer.Query, "_HLS_msn=")
-	case kind == playlist.Download:
-		return !playlist.MayBeContinuous(rec.Viewer.Path)
-	default:
-		return kind.IsStreamResource() || kind == playlist.Numbered
 	}
 }
 

@@ -36,4 +36,11 @@ func (w refusalWriter) WriteHeader(code int) {
 	w.ResponseWriter.WriteHeader(code)
 }
 
+// Write implements [io.Writer].
+func (w refusalWriter) Write(b []byte) (int, error) {
+	n, err := w.ResponseWriter.Write(b)
+	w.outcome.Bytes += int64(n)
+	return n, err
+}
+
 var errReadOnly = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "this path is read-only"}

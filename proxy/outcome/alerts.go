@@ -34,6 +34,10 @@ var missingHint = hint{"the origin has the manifest, but none of its segments", 
 // ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail without a known cause.
 // The edge as a whole has one only if no stream accounts for it.
 func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []alert.Alert) {
+	for _, rec := range r.open.stalled() {
+		rec.classify()
+		r.symptoms.add(rec)
+	}
 	var edge []finding
 	var isAccounted [numSymptoms]bool
 	findings, watched := r.symptoms.findings()

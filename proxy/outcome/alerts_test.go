@@ -98,6 +98,36 @@ func TestViewerAlerts(t *testing.T) {
 	})
 }
 
+// One patient viewer raises the alert before its request times out, also while it waits for a prefetch.
+func TestStalledRequestRaisesAnAlert(t *testing.T) {
+	f := func(wait func(*Trace), want bool) {
+		synctest.Test(t, func(t *testing.T) {
+			r, rec, got := newRecorder(), response("/live/1.ts", 200), ""
+			r.Begin(rec)
+			wait(rec.Trace)
+			for range 4 {
+				<-time.After(5 * time.Second)
+				got = alertsOf(r)
+			}
+			r.Add(rec)
+			if strings.Contains(got, "does not deliver in time (o:80)") != want || len(r.open.viewers) > 0 {
+				t.Errorf("%q, with %d open requests; want an alert: %v", got, len(r.open.viewers), want)
+			}
+		})
+	}
+	f(func(t *Trace) { t.BeginAttempt("o:80", false) }, true)
+	f(func(t *Trace) { t.AwaitBody(time.Now()) }, true)
+	f(func(t *Trace) {
+		prefetch := new(Trace)
+		prefetch.BeginAttempt("o:80", false)
+		t.Join(prefetch)
+	}, true)
+	f(func(t *Trace) { // a stale copy goes to a slow client
+		t.BeginAttempt("o:80", false)
+		t.AwaitBody(time.Time{})
+	}, false)
+}
+
 func TestWatchedStreamsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()

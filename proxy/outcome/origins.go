@@ -89,10 +89,13 @@ func (m *OriginMeter) Add(a search.Answer, wait time.Duration) {
 	}
 }
 
+// AddFailure counts a request that got no response, or a body that broke off.
+func (m *OriginMeter) AddFailure() { m.Add(search.Answer{Verdict: search.Broken}, 0) }
+
 // AddCanceled counts a request that the edge has given up after wait, if that was long enough to blame the origin.
 func (m *OriginMeter) AddCanceled(wait time.Duration) {
-	if wait >= StallDelay {
-		m.Add(search.Answer{Verdict: search.Broken}, 0)
+	if wait >= stallDelay {
+		m.AddFailure()
 	}
 }
 

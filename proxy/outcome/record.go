@@ -39,16 +39,13 @@ const (
 	OriginStatus proxy.Reason = "origin-status" // the status is an origin's, possibly from the cache
 	Truncated    proxy.Reason = "truncated"     // the media has broken off upstream or in the edge
 	Closed       proxy.Reason = "closed"        // by the client, an operator or a drain
+	OriginClosed proxy.Reason = "origin-closed" // a relayed session, as at the end of a broadcast
 	SlowClient   proxy.Reason = "slow-client"   // a write has timed out
 	Other        proxy.Reason = "other"         // an error status of the edge that is no refusal
 )
 
 // StatusClosed is nginx's status for a request that has ended before its response began.
 const StatusClosed = 499
-
-// StallDelay is how long a client must have waited for an origin in vain, if its leaving is to count as a failure.
-// Players often give up before the edge's own timeouts expire.
-const StallDelay = 2 * time.Second
 
 // A GuessError is the cause of a refusal by a limit on wrong passwords or unknown names. Scanners reach such limits, so
 // the refusal is no failure.
@@ -74,6 +71,7 @@ type Record struct {
 	Reason  proxy.Reason   // why the client was not served in full; classify completes it
 
 	// These are set by the Recorder.
+	isOpen   bool // see Recorder.Begin
 	edge     string
 	result   Result
 	upstream upstream
@@ -115,14 +113,14 @@ func (r *Record) resultOfReason() Result {
 	switch r.Reason {
 	case "":
 		return Served
-	case Closed, SlowClient:
+	case Closed, OriginClosed, SlowClient:
 		return Canceled
 	case proxy.Full, proxy.NoBandwidth, proxy.Overloaded, proxy.TooMany, proxy.TooFast:
 		if _, isGuess := errors.AsType[GuessError](r.Refusal); !isGuess {
 			return Limited
 		}
 	case OriginStatus:
-		if isOriginFailure(search.OfHTTP(&http.Response{StatusCode: r.Status})) {
+		if isOriginFailure(search.Answer{Verdict: search.OfStatus(r.Status), Status: r.Status}) {
 			return Failed
 		}
 	default:

@@ -28,6 +28,7 @@ type Recorder struct {
 	results   *prometheus.CounterVec
 	served    prometheus.Counter // the series of nearly all requests
 	failures  atomic.Uint64
+	open      openRequests
 	symptoms  symptomMonitor
 	balancers balancerMonitor
 	tail      tail
@@ -36,6 +37,7 @@ type Recorder struct {
 // New returns a Recorder, which needs no goroutine.
 func New(cfg Config) *Recorder {
 	r := &Recorder{cfg: cfg, symptoms: symptomMonitor{streamOf: cfg.StreamOf, streams: map[string]*watchedStream{}}}
+	r.open.viewers = map[*Trace]*proxy.Viewer{}
 	r.balancers.clients = map[netip.Addr]map[netip.Addr]time.Time{}
 	r.results = promauto.With(cfg.Metrics).NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_viewer_results_total",
@@ -51,6 +53,9 @@ const noReason = "none"
 func (r *Recorder) Add(rec *Record) {
 	if r == nil {
 		return
+	}
+	if rec.isOpen {
+		r.open.remove(rec.Trace)
 	}
 	if rec.ID == (RequestID{}) {
 		rec.ID = NewID("")

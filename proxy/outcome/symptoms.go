@@ -159,7 +159,7 @@ func (m *symptomMonitor) countFailure(r *Record, s symptom) {
 	}
 	c, now := cause{r.Reason, r.Status, r.upstream.name, strings.Clone(r.detail())}, time.Now()
 	if r.upstream.isPeer {
-		c.origin = ""
+		c.origin = "through the edge " + c.origin
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -8,9 +8,11 @@ import (
 	"net/http"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 )
 
 // The headers by which a request is followed across servers. The last two are those of W3C Trace Context.
@@ -55,10 +57,12 @@ func (id RequestID) AppendTo(b []byte) []byte {
 func (id RequestID) String() string { return string(id.AppendTo(make([]byte, 0, maxID))) }
 
 // A Trace is the part of a Record that goes upstream with a request, and collects what happens there. A fill may use it
-// after the request has ended. Its methods are safe for concurrent use, and accept nil.
+// after the request has ended. Its methods are safe for concurrent use, and accept nil. The zero value has no ID.
 type Trace struct {
 	id            [1]string // as a header value
 	parent, state []string
+	bodyAwaited   moment.Time
+	isResponding  atomic.Bool // AwaitBody has been called
 
 	mu          sync.Mutex
 	own         upstream
@@ -112,7 +116,7 @@ func (t *Trace) SetID(h http.Header) {
 
 // SetHeaders adds the request ID and the trace context to the header of a request to a peer or an origin.
 func (t *Trace) SetHeaders(h http.Header) {
-	if t == nil {
+	if t == nil || t.id[0] == "" {
 		return
 	}
 	h[IDHeader] = t.id[:]
@@ -122,6 +126,13 @@ func (t *Trace) SetHeaders(h http.Header) {
 	if t.state != nil {
 		h[StateHeader] = t.state
 	}
+}
+
+// RemoveEcho removes the headers of SetHeaders from a response that other viewers will share.
+func RemoveEcho(h http.Header) {
+	delete(h, IDHeader)
+	delete(h, ParentHeader)
+	delete(h, StateHeader)
 }
 
 func (t *Trace) locked(f func()) {
@@ -165,8 +176,30 @@ func (t *Trace) interruption() (reason proxy.Reason) {
 	return reason
 }
 
-// HasUpstream reports whether the request has depended on an origin or a peer.
-func (t *Trace) HasUpstream() bool { return t.upstream().name != "" }
+// AwaitBody records since when the response has been waiting for more of its body. The zero time says that it is not,
+// as during a write to the client.
+func (t *Trace) AwaitBody(since time.Time) {
+	if t != nil {
+		t.bodyAwaited.Store(since)
+		t.isResponding.Store(true)
+	}
+}
+
+// silence returns for how long the request has been waiting for a response header from upstream, or for its body.
+func (t *Trace) silence() time.Duration {
+	var since time.Time
+	if t != nil && t.isResponding.Load() {
+		since = t.bodyAwaited.Load()
+	} else {
+		var leader *Trace
+		t.locked(func() { since, leader = t.began, t.leader })
+		leader.locked(func() { since = leader.began })
+	}
+	if since.IsZero() {
+		return 0
+	}
+	return time.Since(since)
+}
 
 // upstream returns the request's supplier. The attempts of a shared fill count only for its leader.
 func (t *Trace) upstream() upstream {

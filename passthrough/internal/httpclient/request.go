@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"time"
 
 	"weir/proxy/forward"
@@ -150,7 +151,7 @@ type Body struct {
 	io.ReadCloser
 	*inflightRequest
 	afterClose func() // may be nil
-
+	onBreak    func() // may be nil
 }
 
 // Read implements [io.Reader].
@@ -186,6 +187,9 @@ func (b *Body) Replace(content []byte) {
 
 // AfterClose makes the first Close call f.
 func (b *Body) AfterClose(f func()) { b.afterClose = sync.OnceFunc(f) }
+
+// OnBreak makes a read call f if the origin cuts the body off, or stalls.
+func (b *Body) OnBreak(f func()) { b.onBreak = f }
 
 // AfterEnd makes the end of the body call f with the time that reads have waited for the origin. It must be called
 // before the first read.
@@ -238,6 +242,11 @@ func (b *Body) afterRead(began time.Time, err error) error {
 	}
 	if err == nil || err == errors.ErrUnsupported {
 		return err
+	}
+	hasBroken := errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, syscall.ECONNRESET) || b.timedOut.Load()
+	if hasBroken && b.onBreak != nil {
+		b.onBreak()
+		b.onBreak = nil
 	}
 	b.end()
 	return b.wrapErr(err)
