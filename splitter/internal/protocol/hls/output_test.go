@@ -119,7 +119,7 @@ func TestRequestsToAPeerAreBounded(t *testing.T) {
 			}
 			pending := 0
 			for i := range want + 10 {
-				p := e.request(fmt.Sprint("/weir_seg", i), "")
+				p := e.request(fmt.Sprint("/weir_seg", i), "", nil)
 				if synctest.Wait(); !p.isDone() {
 					pending++
 				} else if !errors.Is(p.err, hls.ErrTimeout) {

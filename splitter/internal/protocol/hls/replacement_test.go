@@ -114,7 +114,7 @@ func TestPeerRepeatsRequestThatDrainCancels(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			edge := drainingEdge{newRecordedRadio(t, nil), livetest.NewRegistry(t, live.RegistryConfig{}, nil), drain}
 			peer := &peerSegmentProvider{client: edge, ctx: t.Context()}
-			if _, err := peer.get(name, ""); err != want { //nolint:errorlint // errPeerUnsupported wraps it
+			if _, err := peer.get(t.Context(), name, ""); err != want { //nolint:errorlint // errPeerUnsupported wraps it
 				t.Errorf("%s, with a drain of %v: %v, want %v", name, drain, err, want)
 			}
 		})
