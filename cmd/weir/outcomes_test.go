@@ -170,6 +170,19 @@ func TestProgramRecordsSessions(t *testing.T) {
 	}
 }
 
+func TestProgramNamesTheOriginOfVOD(t *testing.T) {
+	t.Parallel()
+	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(http.StatusBadGateway)
+	}))
+	defer origin.Close()
+	name := origin.Listener.Addr().String()
+	p := startProgram(t, "-vod /vod/*=%s/*.mp4", origin.URL)
+	id := requestID(t, p.http+"/vod/a/index.m3u8")
+	awaitBody(t, p.admin+"/api/v1/requests?follow=false&result=failed&origin="+name, id)
+	awaitBody(t, p.admin+"/metrics", `{origin="`+name+`",result="failed",status="5xx"}`)
+}
+
 func TestProgramReportsIneffectiveSetups(t *testing.T) {
 	t.Parallel()
 	web := httptest.NewServer(http.NotFoundHandler())

@@ -1,15 +1,12 @@
 package origin
 
 import (
-	"context"
-	"errors"
 	"net/http"
 	"time"
 
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy/outcome"
-	"weir/proxy/search"
 )
 
 // meterOf returns the meter of the results of o. It is created on first use, because most listed channels stay idle.
@@ -26,19 +23,22 @@ func (m *metrics) countResponse(o *origin, out *http.Request, res *http.Response
 	if consistency.IsBlockingReload(out.URL) { // it is slow by design
 		elapsed = 0
 	}
-	switch {
-	case err == nil:
-		m.meterOf(o).Add(search.OfHTTP(res), elapsed)
-		if body, ok := res.Body.(*httpclient.Body); ok && !body.IsBuffered() {
-			body.OnBreak(m.meterOf(o).AddFailure)
-		}
-	case isDialError(err):
-	case errors.Is(out.Context().Err(), context.Canceled) && !errors.Is(err, httpclient.ErrHedged):
-		m.meterOf(o).AddCanceled(elapsed)
-	default:
-		m.meterOf(o).AddFailure()
+	if isDialError(err) {
+		return
+	}
+	m.meterOf(o).AddResponse(out.Context(), res, elapsed)
+	if err != nil {
+		return
+	}
+	if body, ok := res.Body.(*httpclient.Body); ok && !body.IsBuffered() {
+		body.OnBreak(m.meterOf(o).AddFailure)
 	}
 }
+
+var _ outcome.MeteredUpstream = (*Balancer)(nil)
+
+// OriginMetrics implements [outcome.MeteredUpstream]. It is internal to Weir.
+func (b *Balancer) OriginMetrics() *outcome.OriginMetrics { return b.recorder.metrics.results }
 
 var _ outcome.MeteredConn = (*originConn)(nil)
 

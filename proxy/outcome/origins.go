@@ -3,6 +3,7 @@ package outcome
 import (
 	"context"
 	"errors"
+	"net/http"
 	"sync"
 	"time"
 
@@ -92,9 +93,12 @@ func (m *OriginMeter) Add(a search.Answer, wait time.Duration) {
 // AddFailure counts a request that got no response, or a body that broke off.
 func (m *OriginMeter) AddFailure() { m.Add(search.Answer{Verdict: search.Broken}, 0) }
 
-// AddCanceled counts a request that the edge has given up after wait, if that was long enough to blame the origin.
-func (m *OriginMeter) AddCanceled(wait time.Duration) {
-	if wait >= stallDelay {
+// AddResponse counts an HTTP response, which is nil if there was none. A canceled request counts only if it has waited
+// long enough to blame the origin.
+func (m *OriginMeter) AddResponse(ctx context.Context, res *http.Response, wait time.Duration) {
+	if res != nil {
+		m.Add(search.OfHTTP(res), wait)
+	} else if wait >= stallDelay || !errors.Is(context.Cause(ctx), context.Canceled) {
 		m.AddFailure()
 	}
 }
@@ -123,6 +127,9 @@ func (m *OriginMeter) Recent() (r OriginResults) {
 	r.FirstByte = wait.Seconds() / float64(max(timed, 1))
 	return r
 }
+
+// A MeteredUpstream shares its metrics with code that has origins of its own.
+type MeteredUpstream interface{ OriginMetrics() *OriginMetrics }
 
 // A MeteredConn is the connection of a [proxy.Link] to an origin.
 type MeteredConn interface{ Meter() *OriginMeter }

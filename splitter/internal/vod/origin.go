@@ -14,6 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/egress"
+	"weir/proxy/outcome"
 	"weir/proxy/s3"
 	"weir/proxy/search"
 	"weir/proxy/tcp"
@@ -160,7 +161,7 @@ func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.R
 	if out, err = m.access.authorize(out); err != nil {
 		return nil, err
 	}
-	res, err := m.access.roundTrip(out, l.transport)
+	res, err := l.exchange(out, m)
 	if err != nil {
 		if req.Context().Err() == nil {
 			l.noteOriginHealth(u.Host, err)
@@ -178,6 +179,18 @@ func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.R
 		}
 	}
 	return res, nil
+}
+
+// exchange sends a request to the server of a mount, and records its result.
+func (l *Library) exchange(out *http.Request, m *mount) (*http.Response, error) {
+	host, trace, began := out.URL.Host, outcome.TraceOf(out.Context()), time.Now()
+	trace.BeginAttempt(host, false)
+	res, err := m.access.roundTrip(out, l.transport)
+	trace.SetSupplier(host, false)
+	if upstream, ok := l.Upstream.(outcome.MeteredUpstream); ok {
+		upstream.OriginMetrics().NewMeter(host, true).AddResponse(out.Context(), res, time.Since(began))
+	}
+	return res, err
 }
 
 // noteOriginHealth records whether a request to an origin host failed, and logs once when the host goes down.
