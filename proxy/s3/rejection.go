@@ -41,7 +41,7 @@ const (
 	minErrors = 3
 	// minNames is how many objects they must be for if they may mean "not found". Players that wait for an event
 	// request only its manifests.
-	minNames = 5
+	minNames = 10
 	// errorTTL is how long a run of errors lasts without another, and how long a served object counts as recent.
 	errorTTL      = time.Minute
 	probeInterval = 10 * time.Second

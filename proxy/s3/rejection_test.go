@@ -69,10 +69,11 @@ func TestBucketThatRejectsEverything(t *testing.T) {
 	f(store{status: 400, code: "InvalidURI"}, true, "N.ts", false)
 	f(store{status: 404, code: "NoSuchKey"}, false, "N.ts", false)
 
-	locked, unlisted := store{status: 403, code: "AccessDenied", isLocked: true}, store{status: 403, code: "AccessDenied"}
+	locked := store{status: 403, code: "AccessDenied", isLocked: true}
+	unlisted := store{status: 403, code: "AccessDenied"}
 	f(locked, false, "N/i.m3u8", true)
 	f(locked, true, "i.m3u8", true)
-	f(unlisted, false, "event.m3u8", false)
+	f(unlisted, false, "a.m3u8 b.m3u8 c.m3u8 d.m3u8 e.m3u8", false)
 	f(unlisted, false, "N.mp4 N.php N/i.m3u8", false)
 	f(unlisted, true, "N/i.m3u8", false)
 }
