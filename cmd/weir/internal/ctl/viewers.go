@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -106,6 +107,12 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error)
 			w.ID, w.Address, cmp.Or(w.User, "-"), w.Path, w.Protocol, cli.FormatAge(time.Since(w.Since)),
 			cli.FormatBytes(float64(w.Bytes)),
 		})
+	}
+	if slices.ContainsFunc(l.Viewers, func(w listedViewer) bool { return w.TokenID != "" }) {
+		t.Header = append(t.Header, "TOKEN")
+		for i, w := range l.Viewers {
+			t.Rows[i] = append(t.Rows[i], cmp.Or(w.TokenID, "-"))
+		}
 	}
 	t.Footer = cli.Plural(l.Total, "viewer")
 	if l.More {
