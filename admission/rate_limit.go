@@ -1,7 +1,7 @@
 package admission
 
 import (
-	"fmt"
+	"errors"
 	"math/rand/v2"
 	"net/netip"
 	"sync"
@@ -93,8 +93,7 @@ func (r *rateLimiter) checkBuckets(clientBucket *rate.Limiter, now time.Time) er
 		return nil
 	}
 	// Up to 50% jitter keeps refused clients from retrying all at once.
-	return &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait + rand.N(wait/2+1),
-		Err: fmt.Errorf("%s; retry in %v", msg, wait)}
+	return &proxy.Refusal{Reason: proxy.TooFast, RetryAfter: wait + rand.N(wait/2+1), Err: errors.New(msg)}
 }
 
 // tokenDelay returns the time until l has a token. It is zero or negative if one is available.

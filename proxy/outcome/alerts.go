@@ -29,7 +29,9 @@ var failureHints = map[proxy.Reason]hint{
 	proxy.Loop:            {"requests return to this edge", "correct the origin that points back to it"},
 }
 
-var missingHint = hint{"the origin has the manifest, but none of its segments", "check the packager and its storage"}
+var missingHint = hint{
+	"the origin serves the manifest, but none of its segments", "check the packager, and the files' permissions",
+}
 
 // ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail without a known cause.
 // The edge as a whole has one only if no stream accounts for it.
@@ -74,6 +76,7 @@ func (f *finding) alert() alert.Alert {
 	switch {
 	case f.symptom == missing:
 		h = missingHint
+		h.problem += fmt.Sprintf(", which get status %d", c.status)
 	case c.reason == OriginStatus:
 		h.problem = fmt.Sprintf("the origin responds with status %d", c.status)
 	case c.detail != "":

@@ -59,10 +59,12 @@ func TestViewerAlerts(t *testing.T) {
 	f("each title fails once", `viewers_failing "" `+badGateway, func(r *Recorder, i int) {
 		r.Add(response(fmt.Sprintf("/%d/i.m3u8", i), 502))
 	})
-	f("no segments", `viewers_failing "/live" viewers fail: the origin has the manifest`, func(r *Recorder, _ int) {
-		serve(r, "/live/i.m3u8", 1)
-		r.Add(response("/live/1.ts", 404))
-	})
+	for _, status := range []int{403, 404} {
+		f("no segments", `viewers_failing "/live" viewers fail: the origin serves the`, func(r *Recorder, _ int) {
+			serve(r, "/live/i.m3u8", 1)
+			r.Add(response("/live/1.ts", status))
+		})
+	}
 	limit := errors.New("-a.limit")
 	f("full", `viewers_limited "/live" viewers are refused at a limit: -a.limit;`, func(r *Recorder, _ int) {
 		serve(r, "/live/1.ts", 100)

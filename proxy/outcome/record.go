@@ -110,15 +110,16 @@ func (r *Record) classify() {
 }
 
 func (r *Record) resultOfReason() Result {
+	if r.isAtLimit() {
+		if _, isGuess := errors.AsType[GuessError](r.Refusal); !isGuess {
+			return Limited
+		}
+	}
 	switch r.Reason {
 	case "":
 		return Served
 	case Closed, OriginClosed, SlowClient:
 		return Canceled
-	case proxy.Full, proxy.NoBandwidth, proxy.Overloaded, proxy.TooMany, proxy.TooFast:
-		if _, isGuess := errors.AsType[GuessError](r.Refusal); !isGuess {
-			return Limited
-		}
 	case OriginStatus:
 		if isOriginFailure(search.Answer{Verdict: search.OfStatus(r.Status), Status: r.Status}) {
 			return Failed
@@ -129,6 +130,14 @@ func (r *Record) resultOfReason() Result {
 		}
 	}
 	return Rejected
+}
+
+func (r *Record) isAtLimit() bool {
+	switch r.Reason {
+	case proxy.Full, proxy.NoBandwidth, proxy.Overloaded, proxy.TooMany, proxy.TooFast:
+		return true
+	}
+	return false
 }
 
 // isOriginFailure reports whether an answer shows a problem of the origin, and not of the request.
@@ -148,7 +157,7 @@ func (r *Record) detail() string {
 	switch {
 	case r.Refusal == nil:
 		return ""
-	case r.result == Limited && r.Refusal.Detail == "" && r.Refusal.Err != nil:
+	case r.isAtLimit() && r.Refusal.Detail == "" && r.Refusal.Err != nil:
 		return clip(r.Refusal.Err.Error(), maxText)
 	}
 	return clip(r.Refusal.Detail, maxText)

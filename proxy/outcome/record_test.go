@@ -60,7 +60,7 @@ func TestResults(t *testing.T) {
 	wantInLine(t, refusal("/a", 1, proxy.OriginDown, secret), `"failed","reason":"origin-down"`, `"origin":"cam:554"`)
 	wantInLine(t, refusal("/a", 1, proxy.Unauthorized, secret), `"rejected","reason":"unauthorized"`)
 	wantInLine(t, refusal("/a", 1, proxy.Full, errors.New("a flag")), `"limited","reason":"full","detail":"a flag"`)
-	wantInLine(t, refusal("/a", 1, proxy.Full, GuessError("a scan")), `"rejected","reason":"full"`)
+	wantInLine(t, refusal("/a", 1, proxy.Full, GuessError("a scan")), `"rejected","reason":"full","detail":"a scan"`)
 
 	heldBack := refusal("/a", 1, proxy.OriginDown, nil)
 	heldBack.SetResponse(200, nil)

@@ -1,7 +1,6 @@
 package outcome
 
 import (
-	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
@@ -36,7 +35,7 @@ type symptom int
 
 const (
 	failing symptom = iota
-	missing         // the manifest is served, but its segments are not found
+	missing         // the manifest is served, but its segments are not found or are denied
 	limited
 	numSymptoms
 )
@@ -117,7 +116,7 @@ func (m *symptomMonitor) add(r *Record) {
 		m.countFailure(r, failing)
 	case r.result == Limited:
 		m.countFailure(r, limited)
-	case r.Reason == OriginStatus && r.Status == http.StatusNotFound && isSegment(r.Viewer):
+	case r.Reason == OriginStatus && r.result == Rejected && isSegment(r.Viewer):
 		m.countFailure(r, missing)
 	}
 }
