@@ -2,14 +2,10 @@ package access
 
 import (
 	"bytes"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
-	"net"
-	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -47,56 +43,6 @@ func read(t *testing.T, file string) string {
 	text, err := os.ReadFile(file)
 	proxytest.Must(t, err)
 	return string(text)
-}
-
-// A fakeHandler serves a five-byte cache miss, or a hit on the fast path.
-type fakeHandler struct{ proxy.Handler }
-
-func (fakeHandler) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Cache-Status", "cdn; hit, weir; fwd=uri-miss; stored")
-	w.WriteHeader(http.StatusPartialContent)
-	io.WriteString(w, "media") //nolint:errcheck // a recorder does not fail
-}
-
-func (fakeHandler) Hit(*proxy.FastRequest) *proxy.FastResponse {
-	return &proxy.FastResponse{
-		Header: []byte("HTTP/1.1 200 OK\r\nAge: 1\r\nCache-Status: weir; hit; ttl=7\r\n\r\n"),
-		Body:   net.Buffers{[]byte("hit")}, Done: func(int64) {},
-	}
-}
-
-// A fakeGate refuses only the path /no.
-type fakeGate struct{ proxy.Admitter }
-
-func (fakeGate) May(*proxy.Viewer, string) bool { return true }
-func (fakeGate) Check(_ context.Context, v *proxy.Viewer) error {
-	if v.Path == "/no" {
-		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.New("s3cr")}
-	}
-	return nil
-}
-
-// logEachKind logs a request, a fast-path hit, an RTSP session and a refusal.
-func logEachKind(t *testing.T, l *Log) {
-	t.Helper()
-	h := l.Wrap(fakeHandler{proxy.Refuse})
-	r := httptest.NewRequest("GET", "/vod/key=s3cr/x?token=s3cr", nil)
-	h.ServeHTTP(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), testViewer("http"))))
-	hit := h.(proxy.FastHandler).Hit(&proxy.FastRequest{Viewer: testViewer("http")})
-	hit.Done(3)
-	g := l.Gate(fakeGate{proxy.Open})
-	if _, ok := g.(proxy.PathAuthorizer); !ok {
-		t.Error("the gate does not choose any more")
-	}
-	ticket, err := g.Admit(t.Context(), testViewer("rtsp"))
-	proxytest.Must(t, err)
-	ticket.Sent(1000)
-	ticket.Sent(1)
-	ticket.Close()
-	refused := testViewer("rtsp")
-	if refused.Path = "/no"; g.Check(t.Context(), refused) == nil {
-		t.Error("the wrapper admits a refused viewer")
-	}
 }
 
 func TestJSON(t *testing.T) {
@@ -255,34 +201,32 @@ func TestBufferIsBoundedDuringFailingWrites(t *testing.T) {
 	}
 }
 
-// BenchmarkHit measures what the log adds to a cache hit, which itself costs more than 20 µs.
+// BenchmarkHit measures what its record adds to a cache hit, which itself costs more than 15 µs.
 func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
-	b.Run("log=off", func(b *testing.B) { benchmarkHits(b, l, fakeHandler{}) })
-	b.Run("log=on", func(b *testing.B) { benchmarkHits(b, l, l.Wrap(fakeHandler{}).(proxy.FastHandler)) })
+	v := proxytest.NewViewer("http", "/live/clock/segment-1234.ts", 1)
+	res := fakeHandler{}.Hit(nil)
+	for name, cfg := range map[string]outcome.Config{"log=off": {}, "log=on": {Log: l.Add}} {
+		b.Run(name, func(b *testing.B) {
+			recorder, rec := outcome.New(cfg), new(outcome.Record)
+			b.ReportAllocs()
+			for b.Loop() {
+				*rec = outcome.NewRecord(v)
+				rec.SetFastResponse(res)
+				recorder.Add(rec)
+				if len(l.buf) > flushThreshold {
+					l.flush()
+				}
+			}
+		})
+	}
 }
 
-func benchmarkHits(b *testing.B, l *Log, h proxy.FastHandler) {
-	v := &proxy.Viewer{
-		Addr: netip.MustParseAddrPort("192.0.2.7:50000"), Protocol: "http", Method: "GET",
-		Path: "/live/clock/segment-1234.ts",
-	}
-	p := &proxy.FastRequest{Viewer: v}
-	b.ReportAllocs()
-	for b.Loop() {
-		h.Hit(p).Done(200_000)
-		if len(l.buf) > flushThreshold {
-			l.flush()
-		}
-	}
-}
-
-// BenchmarkSent measures what the log adds to a write of live packets, which itself costs at least 0.7 µs.
+// BenchmarkSent measures what its record adds to a write of live packets, which itself costs at least 0.7 µs.
 func BenchmarkSent(b *testing.B) {
-	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
-	proxytest.Must(b, err)
-	for name, g := range map[string]proxy.Admitter{"log=off": proxy.Open, "log=on": l.Gate(fakeGate{proxy.Open})} {
+	recording := outcome.New(outcome.Config{}).Gate(fakeGate{proxy.Open})
+	for name, g := range map[string]proxy.Admitter{"record=off": proxy.Open, "record=on": recording} {
 		b.Run(name, func(b *testing.B) {
 			ticket, err := g.Admit(b.Context(), testViewer("rtsp"))
 			proxytest.Must(b, err)
