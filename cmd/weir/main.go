@@ -95,7 +95,7 @@ func commands() map[string]command {
 		"reload":     {ctl.ReloadCommand, "make a running edge read its configuration again"},
 		"sign":       {tools.SignCommand, "create a signed URL or token"},
 		"streams":    {ctl.StreamsCommand, "list the streams with their state and viewers"},
-		"tail":       {ctl.TailCommand, "follow the requests of a running edge, from its latest failures on"},
+		"tail":       {ctl.TailCommand, "follow the requests and failures of a running edge"},
 		"upgrade":    {ctl.UpgradeCommand, "replace a running edge without disconnecting viewers"},
 		"version":    {versionCommand, "print the version"},
 		"viewers":    {ctl.ViewersCommand, "list, kick or ban viewers"},
