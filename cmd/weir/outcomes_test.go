@@ -73,8 +73,9 @@ func TestProgramReportsFailingViewers(t *testing.T) {
 					return ok
 				})
 			}
-			awaitDuringOutage("/api/v1/alerts", `{"kind":"viewers_failing","path":"/live","reason":"origin-status",`+
-				`"message":"viewers fail: the origin responds with status 502 (`+name+`)`)
+			awaitDuringOutage("/api/v1/alerts", `"kind":"viewers_failing","reason":"origin-status"`)
+			awaitDuringOutage("/api/v1/alerts",
+				`"path":"/live","message":"viewers fail: the origin responds with status 502 (`+name+`)`)
 			awaitDuringOutage("/api/v1/streams/live", `"state":"failed","reason":"viewers_fail"`)
 			awaitDuringOutage("/api/v1/origins", `"first_byte_seconds"`)
 			awaitBody(t, p.admin+"/metrics", `{protocol="http",reason="origin-status",result="failed",status="5xx"}`)

@@ -22,15 +22,15 @@ import (
 
 // An Alert is something that is wrong now. It concerns a stream, an origin, or else the edge.
 type Alert struct {
-	Kind    Kind      `json:"kind"`
 	Path    string    `json:"path,omitempty"`
 	Query   string    `json:"query,omitempty"`
 	Origin  string    `json:"origin,omitempty"`
-	Push    string    `json:"push,omitempty"`   // the ID of a push of the stream
-	Reason  string    `json:"reason,omitempty"` // the main one for which viewers fail or are refused
+	Push    string    `json:"push,omitempty"` // the ID of a push of the stream
 	Message string    `json:"message"`
 	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload
 	Since   time.Time `json:"since,omitzero"`
+	Kind    Kind      `json:"kind"`
+	Reason  string    `json:"reason,omitempty"` // the main one for which viewers fail or are refused
 
 	// These are set if several streams have failed for one cause. Path is then the first of them.
 	Server  string   `json:"server,omitempty"`
