@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/cache/internal/hashlru"
 	"weir/cache/internal/originbody"
 	"weir/cache/rules"
+	"weir/proxy/hashlru"
 )
 
 func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {

@@ -57,7 +57,6 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
-	"weir/cache/internal/hashlru"
 	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
@@ -69,6 +68,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/forward"
+	"weir/proxy/hashlru"
 	"weir/proxy/host"
 )
 

@@ -15,11 +15,11 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/cache/internal/hashlru"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/hashlru"
 	"weir/proxy/playlist"
 )
 

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/cache/internal/hashlru"
 	"weir/cache/keys"
 	"weir/cache/media"
+	"weir/proxy/hashlru"
 	"weir/proxy/search"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"golang.org/x/time/rate"
 
-	"weir/cache/internal/hashlru"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy/hashlru"
 	"weir/proxy/search"
 )
 
