@@ -28,6 +28,9 @@ type Rule struct {
 	sites    siteList
 	readOnly toggle
 
+	credentials Credentials
+	dropped     []string // names of request headers
+
 	editsCaching bool       // headers or hidden affect what caches downstream do
 	initials     initialSet // of the names that headers and hidden match
 }
@@ -36,6 +39,7 @@ type Rule struct {
 const (
 	responseHeaderOption = "response-header"
 	hideHeaderOption     = "hide-header"
+	dropHeaderOption     = "drop-request-header"
 )
 
 func (r *Rule) options() pathrule.Options {
@@ -44,6 +48,15 @@ func (r *Rule) options() pathrule.Options {
 		{
 			Name: "unkeyed", Kind: pathrule.List, Value: pathrule.Strings(&r.unkeyed), Check: checkParameter,
 			Arg: "NAME", Help: "a query parameter that is sent to the origin but is not in the cache key, or *",
+		},
+		{
+			Name: "credential", Kind: pathrule.List, Value: &r.credentials, Arg: "NAME",
+			Help: "a query parameter, cookie:NAME or header:NAME that identifies the viewer; viewers that the origin " +
+				"accepts share the media",
+		},
+		{
+			Name: dropHeaderOption, Kind: pathrule.List, Value: pathrule.Strings(&r.dropped), Check: checkRequestHeader,
+			Arg: "NAME", Help: "removed after admission control",
 		},
 		{Name: responseHeaderOption, Kind: pathrule.Headers, Value: &r.headers, Arg: "Name: value"},
 		{Name: hideHeaderOption, Kind: pathrule.List, Value: &r.hidden, Arg: "NAME", Help: "may have a *"},
@@ -60,7 +73,7 @@ func (r *Rule) String() string {
 
 // sets reports whether the rule has a value for an option that replaces inherited ones.
 func (r *Rule) sets(option string) bool {
-	isAdditive := option == responseHeaderOption || option == hideHeaderOption
+	isAdditive := option == responseHeaderOption || option == hideHeaderOption || option == dropHeaderOption
 	return !isAdditive && len(r.options().Find(option).Value.Values()) > 0
 }
 
