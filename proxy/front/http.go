@@ -155,6 +155,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	}
 	policy := newCachePolicy(r, v, rules)
 	stripCredentials(r, v.Taken)
+	rules.Rules.DropHeaders(r.Header)
 	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
 	isInline := ok && c.betweenRequests
 	ctx, cancel := context.WithCancel(outcome.WithTrace(proxy.WithViewer(r.Context(), v), rec.Trace))

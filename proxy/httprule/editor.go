@@ -58,7 +58,11 @@ func (e Editor) editsCaching() bool {
 
 // hasCredentials reports whether the request has headers by which an origin may identify the viewer.
 func (e Editor) hasCredentials() bool {
-	return e.Viewer != nil && (e.Viewer.Authorization != "" || e.Viewer.Cookie != "")
+	if declared := e.Rules.Credentials(); declared != nil && len(declared.Headers) > 0 {
+		return true
+	}
+	isSent := func(name, value string) bool { return value != "" && !e.Rules.Drops(name) }
+	return e.Viewer != nil && (isSent("Authorization", e.Viewer.Authorization) || isSent("Cookie", e.Viewer.Cookie))
 }
 
 func (e Editor) edit(h http.Header) {

@@ -93,17 +93,12 @@ func (c Chain) Drops(name string) bool {
 	return slices.ContainsFunc(c, func(r *Rule) bool { return slices.ContainsFunc(r.dropped, isName) })
 }
 
-// DropHeaders applies drop-request-header to an admitted request. h is nil on the fast path.
-func (c Chain) DropHeaders(h http.Header, v *proxy.Viewer) {
+// DropHeaders applies drop-request-header to the header of an admitted request. The fast path needs no equivalent,
+// since it sends nothing upstream, and serves only responses that vary by no header.
+func (c Chain) DropHeaders(h http.Header) {
 	for _, r := range c {
 		for _, name := range r.dropped {
 			h.Del(name)
 		}
-	}
-	if c.Drops("Cookie") {
-		v.Cookie = ""
-	}
-	if c.Drops("Authorization") {
-		v.Authorization = ""
 	}
 }
