@@ -11,7 +11,7 @@
 //     viewerRequest (request.go), whose tryServe method decides how to serve it. Both use lookup.go. Package keys
 //     computes the key, and table.go maps it to objects; legacy.go finds files that earlier releases wrote. Package
 //     rules decides whether an object is usable under RFC 9111. Package media adds the rules for HLS and DASH,
-//     path_rules.go those of -rule, and verdict.go the lifetime of an accepted credential.
+//     path_rules.go and credential.go those of -rule, and verdict.go the lifetime of an accepted credential.
 //   - Fill. On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. Package sharing decides
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
 //     Package originbody reads the response, fill_lifetime.go decides how long it is valid, and fill_response.go stores
@@ -57,6 +57,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
@@ -70,10 +71,8 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/host"
+	"weir/proxy/verdict"
 )
-
-// idPrefix starts the name of every edge in Via and Cache-Status.
-const idPrefix = "weir-"
 
 // A Cache is the HTTP caching mode. It implements proxy.Mode.
 type Cache struct {
@@ -89,6 +88,8 @@ type Cache struct {
 	live        *live.Tracker
 	latest      *hashlru.Map[string, latestPlaylist] // by key without _HLS_* parameters
 	sharing     *sharing.Memory
+	verdicts    *verdict.Table
+	checker     *credential.Checker
 	hints       *learnedOriginBehavior
 	prefetch    prefetch.Prefetcher
 	grants      *cors.Grants
@@ -114,14 +115,15 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	env.Neighbors = cmp.Or(env.Neighbors, proxy.NeighborsOf(env.Upstream))
 	machine := host.Memory()
 	o.capMemory(machine, env.Log.Named("cache"))
-	c := &Cache{opt: o, env: env, log: env.Log.Named("cache"), id: idPrefix + strings.ToLower(rand.Text()[:10])}
+	c := &Cache{opt: o, env: env, log: env.Log.Named("cache")}
+	c.id = sharing.EdgePrefix + strings.ToLower(rand.Text()[:10])
 	c.background = newTaskGroup(c.log)
 	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
 	c.live = live.NewTracker(max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
-	c.sharing = sharing.NewMemory()
+	c.sharing, c.verdicts = sharing.NewMemory(), verdict.NewTable()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
 	c.prefetch = prefetch.Prefetcher{Streams: c.live.Streams, Keys: &c.keys, Fetch: c.prefetchFile}
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
@@ -134,6 +136,9 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		background: c.background, source: c,
 	}
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
+	c.checker = credential.NewChecker(credential.Config{
+		Verdicts: c.verdicts, Timeout: o.Timeout, Send: c.roundTrip, Spawn: c.store.Spawn,
+	})
 	if o.Dir != "" {
 		if err := c.openDisk(); err != nil {
 			return nil, err
@@ -224,7 +229,7 @@ func (c *Cache) Ping() {
 	c.hints.decodableUntil.Len()
 	c.hints.changed.Len()
 	c.sharing.Ping()
-	c.hints.accepted.Len()
+	c.verdicts.Len()
 	c.store.tiers.Ping()
 }
 
@@ -282,7 +287,7 @@ type learnedOriginBehavior struct {
 
 	unshared *lru.Cache[string, unsharedFiles] // by sharing.GroupOf
 
-	accepted *hashlru.Map[acceptedViewer, time.Time] // when each was last served
+	directUntil *hashlru.Map[groupClient, time.Time] // see sendFill
 }
 
 // maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
@@ -294,6 +299,6 @@ func newOriginHints() *learnedOriginBehavior {
 		decodableUntil: hashlru.New[string, time.Time](maxHintKeys),
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
 		unshared:       unshared,
-		accepted:       hashlru.New[acceptedViewer, time.Time](maxAccepted),
+		directUntil:    hashlru.New[groupClient, time.Time](maxHintKeys),
 	}
 }

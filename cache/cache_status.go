@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/cache/internal/sharing"
 	"weir/cache/store"
 )
 
@@ -26,9 +27,12 @@ type cacheStatus struct {
 
 // setLifetimes sets the parameters that depend on the age of the object.
 func (r *cacheStatus) setLifetimes(m *objectMetadata, now time.Time) {
-	r.ttl, r.isChecked = m.Verdict.Fresh-m.age(now), m.isChecked()
+	r.ttl = m.Verdict.Fresh - m.age(now)
+	if !r.isChecked && m.isChecked() {
+		r.isChecked, r.verdict = true, m.verdictLeft(now)
+	}
 	if r.isChecked {
-		r.verdict = max(0, m.verdictLeft(now))
+		r.verdict = max(0, r.verdict)
 		r.ttl = min(r.ttl, r.verdict)
 	}
 }
@@ -74,7 +78,7 @@ func (r *cacheStatus) appendMember(b []byte, id string) []byte {
 		}
 	}
 	if r.isChecked {
-		b = strconv.AppendInt(append(b, verdictParameter...), int64(r.verdict/time.Second), 10)
+		b = strconv.AppendInt(append(b, sharing.VerdictParameter...), int64(r.verdict/time.Second), 10)
 	}
 	if r.stale {
 		b = append(b, staleDetail...)

@@ -2,14 +2,18 @@ package cache
 
 import (
 	"context"
+	"net/http"
+	"net/netip"
 	"path"
 	"strings"
 	"time"
 
+	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy"
 	"weir/proxy/playlist"
+	"weir/proxy/search"
+	"weir/proxy/verdict"
 )
 
 // In a cluster, one edge owns each object and the others fill from it. The origin thus gets one request per object, and
@@ -46,11 +50,41 @@ func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
 // withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
 // edges.
 func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
-	if !a.IsPublic() || a.HasFullKey || a.Class == media.EncryptionKey ||
-		time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
+	if !a.CanUsePeer() || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
 		return ctx
 	}
+	if a.IsForLeader() {
+		if until, _ := c.hints.directUntil.Get(groupClientOf(a)); time.Now().Before(until) {
+			return ctx
+		}
+	}
 	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.Key, a.Path))
+}
+
+// A groupClient is a client of the files of one sharing.GroupOf.
+type groupClient struct {
+	addr  netip.Addr
+	group string
+}
+
+func groupClientOf(a *fillRequest) groupClient {
+	return groupClient{a.Client, sharing.GroupOf(a.Key, a.Path)}
+}
+
+// sendFill sends req, which is for a. An origin that ignores X-Forwarded-For may have bound the viewer's session to the
+// address of this edge. If it denies the owner, this edge therefore makes the viewer's fills itself for a while.
+func (c *Cache) sendFill(a *fillRequest, req *http.Request, attempts *search.Attempts) (*http.Response, error) {
+	res, err := c.roundTrip(req, attempts)
+	if err != nil || sharing.DenialOf(a.Class, res.StatusCode, res.Header) != sharing.Denied {
+		return res, err
+	}
+	isFromOwner := c.env.Neighbors.Edges != nil && proxy.SharedKey(req.Context()) != "" && sharing.IsFromEdge(res.Header)
+	if !isFromOwner || !a.IsForLeader() || attempts.Left() <= 1 {
+		return res, nil
+	}
+	closeBody(res)
+	c.hints.directUntil.Add(groupClientOf(a), time.Now().Add(verdict.TTL))
+	return c.roundTrip(req.Clone(proxy.WithSharedKey(req.Context(), "")), attempts)
 }
 
 // rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did. An

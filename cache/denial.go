@@ -16,6 +16,11 @@ import (
 
 // repeatWhileDenied repeats a denied fill with more of its leader's headers, and records the last response.
 func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (*http.Response, error) {
+	if f.request.IsChecked() {
+		f.noteVerdict(res)
+		return res, nil
+	}
+	f.noteRefusal(res)
 	c := f.c
 	for {
 		next := c.sharing.Repeat(&f.request.Request, res, f.attempts)
@@ -168,6 +173,8 @@ func (v *viewerRequest) learnFromOwn(res *http.Response) {
 func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Response) (served, isDone bool) {
 	r, sent, isLeader := &f.result, f.request.VaryHeaders(nil, nil), f.attempts == &v.attempts
 	switch {
+	case v.claim != nil:
+		return v.followChecked(f, res)
 	case r.needsQuery && v.canAddQuery():
 		closeBody(res)
 		v.addQuery()

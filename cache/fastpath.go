@@ -136,6 +136,9 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)
 	}
 	q = lookupRequest{path: p.Path, options: c.optionsOf(p.Path), directives: noDirectives}
+	if q.options.credentials != nil { // a verdict depends on headers that the fast path does not parse
+		return q, false
+	}
 	config := c.keysWith(q.options.unkeyed)
 	q.key = config.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query)
 	return q, true

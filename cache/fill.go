@@ -57,6 +57,9 @@ type fillResult struct {
 	needsQuery bool          // see objectMetadata.NeedsQuery
 	isFailure  bool          // see sharing.IsFailure
 	retryAfter time.Duration // see throttleDelay
+
+	isForLeader   bool      // the response says nothing about other viewers
+	acceptedUntil time.Time // of the leader of a checked fill
 }
 
 // A fillOutcome says how a shared origin request (a fill) ended, and so what the viewers that waited for it do next.
@@ -96,7 +99,7 @@ func (c *Cache) joinFill(
 			return
 		}
 		for _, f = range e.fills {
-			if f.request.CoalesceKey == a.CoalesceKey {
+			if a.CanJoin(&f.request.Request) {
 				return
 			}
 		}
@@ -142,7 +145,6 @@ func (f *cacheFill) run() {
 		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return
 	}
-	f.noteRefusal(res)
 	if res, err = f.repeatWhileDenied(ctx, res); err != nil {
 		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return
@@ -182,7 +184,7 @@ func (f *cacheFill) judgePrefetch() {
 func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	f.c.sharing.Prepare(&f.request.Request, f.attempts)
 	ctx = search.WithAttempts(f.c.withOwner(ctx, f.request), f.attempts) // saves a copy of the request
-	return f.c.roundTrip(f.originRequest(ctx), f.attempts)
+	return f.c.sendFill(f.request, f.originRequest(ctx), f.attempts)
 }
 
 // onEarlyHints passes a 103 response on to one of the waiting viewers.

@@ -33,7 +33,10 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 	}
 	plain := *m
 	plain.Status, status = t.plainStatus(m, m.Status), t.plainStatus(m, status)
-	byOrigin := rules.Evaluate(&http.Request{Header: t.request.Header}, status, m.Header, t.responseTime)
+	if t.request.IsChecked() {
+		plain.Header = t.checkedDirectives(m)
+	}
+	byOrigin := rules.Evaluate(&http.Request{Header: t.request.CachingHeader()}, status, plain.Header, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, &plain, byOrigin, t.request)
 	m.Verdict.Fresh = max(m.Verdict.Fresh, t.result.retryAfter)
 	m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
@@ -73,7 +76,7 @@ func (c *Cache) applyMediaRules(
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
-	if len(a.Header["Authorization"]) > 0 && !v.Shared {
+	if len(a.CachingHeader()["Authorization"]) > 0 && !v.Shared {
 		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
 	}
 	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
@@ -105,6 +108,8 @@ func (t *fillResponse) allowCoalescing(m *objectMetadata) {
 func (t *fillResponse) checkStorable(m *objectMetadata) {
 	switch v := &m.Verdict; {
 	case !v.Store:
+	case t.request.IsChecked() && !t.isForAllAccepted(m):
+		v.Store = false
 	case t.isPersonalManifest(m):
 		v.Store = false
 		cachecontrol.MarkPrivate(t.res.Header)
@@ -132,6 +137,9 @@ func (t *fillResponse) isContinuous() bool {
 // Each viewer then sends its own request, which the origin may answer differently.
 func (t *fillResponse) bypassIfForEdge() bool {
 	a := t.request
+	if a.IsChecked() {
+		return false
+	}
 	if a.IsFromPeer || !sharing.ForbidsSharing(a.Class, t.res) { // a peer decides for its own viewers
 		return false
 	}

@@ -152,14 +152,20 @@ func (t *fillResponse) isHalfWritten(m *objectMetadata) bool {
 // are cached all the same. The personal ones of different viewers would look like restarts, so they only expire the
 // copies that are too old to be what they list.
 func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
-	if !v.c.isManifest(media.Classify(v.req.URL.Path, res.Header)) {
+	class := media.Classify(v.req.URL.Path, res.Header)
+	if !class.IsManifest() {
+		return
+	}
+	if o := v.c.optionsOf(v.req.URL.Path); o.credentials != nil {
+		v.trackCheckedManifest(res, o)
 		return
 	}
 	isPrivate := httpguts.HeaderValuesContainsToken(res.Header["Cache-Control"], "private")
-	if !isPrivate && !rules.DirectivesOf(res.Header).NoStore {
+	isUnstored := isPrivate || rules.DirectivesOf(res.Header).NoStore
+	if !isUnstored || !v.c.hasMediaRules(class) {
 		return
 	}
-	switch info := v.peekManifest(res); {
+	switch info, _ := v.peekManifest(res); {
 	case info == nil:
 	case !v.isIdentified(res, isPrivate):
 		m := &objectMetadata{Path: keys.NameOf(v.req.URL.Path, v.req.URL.RawPath), Class: info.Class}
@@ -193,15 +199,15 @@ func (v *viewerRequest) limitUncachedLifetime(res *http.Response) {
 	if maps.EqualFunc(limited, res.Header, slices.Equal) { // no need to read the body
 		return
 	}
-	if info := v.peekManifest(res); info == nil || info.Class.IsLive() {
+	if info, _ := v.peekManifest(res); info == nil || info.Class.IsLive() {
 		res.Header = limited
 	}
 }
 
 // peekManifest parses a proxied manifest without consuming it. It returns nil if res does not have a whole one.
-func (v *viewerRequest) peekManifest(res *http.Response) *media.PlaylistSummary {
+func (v *viewerRequest) peekManifest(res *http.Response) (*media.PlaylistSummary, []byte) {
 	if v.req.Method != http.MethodGet || !manifest.IsWhole(res) || res.ContentLength > manifest.MaxSize {
-		return nil
+		return nil, nil
 	}
 	body, rest := res.Body, io.Reader(res.Body)
 	timer := time.AfterFunc(v.c.opt.Timeout, func() { _ = body.Close() })
@@ -210,10 +216,11 @@ func (v *viewerRequest) peekManifest(res *http.Response) *media.PlaylistSummary 
 	res.Body = originbody.ReadCloser{Reader: rest, Closer: body}
 	text, isDecoded := manifest.Decode(data, res.Header.Get("Content-Encoding"))
 	if err != nil || !isDecoded {
-		return nil
+		return nil, nil
 	}
+	text = stripOwnHost(text, v.req.Host)
 	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
-	return media.Parse(name, media.Classify(v.req.URL.Path, res.Header), stripOwnHost(text, v.req.Host))
+	return media.Parse(name, media.Classify(v.req.URL.Path, res.Header), text), text
 }
 
 // stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under

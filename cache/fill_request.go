@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 
+	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
@@ -19,6 +20,7 @@ import (
 type fillRequest struct {
 	sharing.Request
 	directives rules.RequestDirectives
+	claim      *credential.Claim // set if the request is checked
 	byteRange  live.RangeRequest
 	trace      *outcome.Trace // of the viewer's request; may be nil
 }
@@ -31,10 +33,13 @@ func (c *Cache) hasMediaRules(cl media.FileClass) bool {
 // isManifest reports whether files of a class are fetched whole and parsed, however a viewer requests them.
 func (c *Cache) isManifest(cl media.FileClass) bool { return cl.IsManifest() && c.hasMediaRules(cl) }
 
+func (c *Cache) edgeFor(req *http.Request) sharing.Edge {
+	return sharing.Edge{ID: c.id, Keys: &c.keys, IsMedia: c.hasMediaRules(media.ClassOfPath(req.URL.Path))}
+}
+
 // newFillRequest reduces a viewer's request to one that can be shared.
 func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
-	edge := sharing.Edge{ID: c.id, Keys: &c.keys, IsMedia: c.hasMediaRules(media.ClassOfPath(req.URL.Path))}
-	a := &fillRequest{Request: c.sharing.NewRequest(req, edge), trace: outcome.TraceOf(req.Context())}
+	a := &fillRequest{Request: c.sharing.NewRequest(req, c.edgeFor(req)), trace: outcome.TraceOf(req.Context())}
 	a.directives = c.directivesOf(req, a.Key)
 	return a
 }

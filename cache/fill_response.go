@@ -18,6 +18,7 @@ import (
 
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/popularity"
+	"weir/cache/internal/sharing"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -48,6 +49,9 @@ func (t *fillResponse) handle() {
 		t.failOrServeStale(&proxy.Refusal{
 			Reason: proxy.OriginBad, Err: fmt.Errorf("unexpected status %s", t.res.Status),
 		})
+	case t.result.isFailure && t.serveStaleOnFailure():
+	case t.result.isForLeader:
+		t.handToLeader()
 	case t.request.byteRange.IsValid() && t.handleRange():
 	case code == http.StatusPartialContent && t.request.byteRange.Header != "":
 		t.handleComplete()
@@ -57,7 +61,6 @@ func (t *fillResponse) handle() {
 		t.handleUnrequestedPartial()
 	case code == http.StatusPartialContent:
 		t.handleSlice()
-	case t.result.isFailure && t.serveStaleOnFailure():
 	default:
 		t.handleComplete()
 	}
@@ -91,13 +94,16 @@ func (t *fillResponse) handleNotModified() {
 	}
 	forward.Response(t.res, t.c.id)
 	t.res.Header.Del("Set-Cookie") // the cookie belongs to the viewer that triggered the revalidation
+	if t.request.IsChecked() {
+		t.request.RemoveCredentials(t.res.Header)
+	}
 	m := o.update(func(m *objectMetadata) {
 		m.Header = rules.Freshened(m.Header, t.res.Header)
 		if t.c.hasMediaRules(m.Class) {
 			m.stripCORS()
 		}
 		m.Asked, m.Answered, m.Query = t.requestTime, t.responseTime, t.request.Key.Query
-		m.Accepted = acceptedAt(t.res.Header)
+		m.Accepted = sharing.AcceptedAt(t.res.Header)
 		t.setVerdict(m, m.Status, t.res.Header)
 		if t.request.HasUnkeyedCookies() && !m.Verdict.Shared { // the same rule as in checkStorable
 			m.Verdict.Store, m.Verdict.Why = false, rules.HasCookie
@@ -192,6 +198,9 @@ func (t *fillResponse) newMeta() *objectMetadata {
 	forward.Response(&viewers, t.c.id)
 	h := viewers.Header
 	rules.Strip(h)
+	if t.request.IsChecked() {
+		t.request.RemoveCredentials(h)
+	}
 	m := &objectMetadata{
 		BaseMetadata: store.BaseMetadata{
 			ID: rand.Uint64(), Key: t.request.Key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
@@ -199,7 +208,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 		},
 		Path: t.request.Name, Query: t.request.Key.Query, Host: strings.Clone(t.request.Host),
 		Status: t.res.StatusCode, Header: h, Asked: t.requestTime, Class: media.Classify(t.request.Path, h),
-		Tags: rules.TagsOf(h), Written: true, NeedsQuery: t.result.needsQuery, Accepted: acceptedAt(h),
+		Tags: rules.TagsOf(h), Written: true, NeedsQuery: t.result.needsQuery, Accepted: sharing.AcceptedAt(h),
 	}
 	if t.request.HasFullKey {
 		m.SharedID = t.request.SharedKey.ID
@@ -253,7 +262,7 @@ const uncacheableTTL = 30 * time.Second
 // markUncacheable makes later requests for the key bypass the cache. It does nothing for an error response, because the
 // next request may succeed.
 func (t *fillResponse) markUncacheable(e *tableEntry) {
-	if t.res.StatusCode < 400 {
+	if t.res.StatusCode < 400 && !t.result.isForLeader {
 		e.uncacheableUntil = t.responseTime.Add(uncacheableTTL)
 	}
 }
@@ -261,7 +270,7 @@ func (t *fillResponse) markUncacheable(e *tableEntry) {
 // handToLeader passes an uncacheable response to the viewer that started the fill (the leader), if that viewer is still
 // waiting. It also wakes the other waiting viewers.
 func (t *fillResponse) handToLeader() {
-	if t.cached != nil && t.res.StatusCode < 400 {
+	if t.cached != nil && t.res.StatusCode < 400 && !t.result.isForLeader {
 		t.cached.Invalidate() // superseded by the uncacheable response
 	}
 	t.finish(outcomePrivate, t.markUncacheable)

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 
+	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
@@ -26,8 +27,9 @@ func (s *storage) ReadPart(
 // A sliceRequest is for missing bytes of a cached object.
 type sliceRequest struct {
 	meta     *objectMetadata
-	client   netip.Addr     // of the viewer that needs them, if the origin may check it
-	trace    *outcome.Trace // of that viewer's request
+	client   netip.Addr        // of the viewer that needs them, if the origin may check it
+	trace    *outcome.Trace    // of that viewer's request
+	claim    *credential.Claim // likewise; may be nil
 	from, to int64
 }
 
@@ -39,7 +41,9 @@ func (v *viewerRequest) sliceRequest(m *objectMetadata) sliceRequest {
 		own.Query = v.key.Query
 		m = &own
 	}
-	return sliceRequest{meta: m, client: sharing.ClientOf(v.req), trace: outcome.TraceOf(v.req.Context())}
+	return sliceRequest{
+		meta: m, client: sharing.ClientOf(v.req), trace: outcome.TraceOf(v.req.Context()), claim: v.claim,
+	}
 }
 
 // sliceFetcher returns a function that fetches the slices of s for this viewer, and may outlive the request. It returns
@@ -51,7 +55,7 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 	}
 	c, own := v.c, v.sliceRequest(m)
 	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
-		return c.readRange(ctx, sliceRequest{own.meta, own.client, own.trace, from, to}, read)
+		return c.readRange(ctx, sliceRequest{own.meta, own.client, own.trace, own.claim, from, to}, read)
 	}
 }
 
@@ -71,15 +75,19 @@ func (c *Cache) readRange(
 func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.RangeReader {
 	m, a := r.meta, c.newRefetchRequest(r.meta)
 	a.Client, a.trace = r.client, r.trace
+	if r.claim != nil {
+		a.Request = r.claim.WithCredentials().Request()
+	}
 	file := c.originFile(ctx, a)
-	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery()
+	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked()
 	return file.Open(rules.ByteRange{From: r.from, To: r.to})
 }
 
 // originFile returns the file that a requests, without its version.
 func (c *Cache) originFile(ctx context.Context, a *fillRequest) originbody.File {
 	newRequest := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
-	return originbody.File{NewRequest: newRequest, Send: c.sendForSlice}
+	send := func(req *http.Request) (*http.Response, error) { return c.sendFill(a, req, nil) }
+	return originbody.File{NewRequest: newRequest, Send: send}
 }
 
 func (c *Cache) sendForSlice(req *http.Request) (*http.Response, error) { return c.roundTrip(req, nil) }

@@ -180,7 +180,7 @@ func (c *Cache) prefetchFile(t keys.RequestTarget, host string) {
 		return // the common case needs no request
 	}
 	a := c.newInternalRequest(t, host)
-	if !c.sharing.CanPrefetch(&a.Request) || c.optionsOf(a.Path).isBypassed {
+	if o := c.optionsOf(a.Path); o.isBypassed || o.credentials != nil || !c.sharing.CanPrefetch(&a.Request) {
 		return
 	}
 	a.trace = new(outcome.Trace)                              // for the viewers that join the fill

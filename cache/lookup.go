@@ -53,6 +53,9 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 		return f
 	}
 	f.denial = c.denialOf(q.key, f.meta)
+	if f.denial != sharing.NotDenied && viewerHeader[sharing.CheckedHeader] != nil { // it was for another request
+		return f
+	}
 	isForViewer := f.denial == sharing.NotDenied || c.canShareDenial(q, &f)
 	if isForViewer && !c.isRangePastEnd(f.meta, viewerHeader, q.directives) {
 		f.usability, f.isApplicable = f.meta.usability(now, q.directives), true

@@ -20,16 +20,19 @@ import (
 
 // pathOptions are the options of -rule that concern the cache.
 type pathOptions struct {
-	ttl        time.Duration // 0 if there is none
-	isBypassed bool
-	unkeyed    proxy.QueryFilter
+	ttl         time.Duration // 0 if there is none
+	isBypassed  bool
+	unkeyed     proxy.QueryFilter
+	credentials *httprule.Credentials // may be nil; see credential.go
 }
 
 // optionsOf returns the options for a canonical path. It does not allocate for up to eight matching rules.
 func (c *Cache) optionsOf(path string) pathOptions {
 	chain := c.options().rules.AppendMatches(make(httprule.Chain, 0, 8), path)
 	ttl, isSet := chain.TTL()
-	return pathOptions{ttl: ttl, isBypassed: isSet && ttl == 0, unkeyed: chain.Unkeyed()}
+	return pathOptions{
+		ttl: ttl, isBypassed: isSet && ttl == 0, unkeyed: chain.Unkeyed(), credentials: chain.Credentials(),
+	}
 }
 
 // keysWith returns the key configuration for a path whose unkeyed parameters are known, which saves a hit a
@@ -82,7 +85,7 @@ func (t *fillResponse) setRuleVerdict(m *objectMetadata, ttl time.Duration, orig
 	h := maps.Clone(m.Header)
 	delete(h, "Cdn-Cache-Control")
 	h["Cache-Control"] = []string{"max-age=" + strconv.FormatInt(int64(ttl/time.Second), 10)}
-	v := rules.Evaluate(&http.Request{Header: t.request.Header}, http.StatusOK, h, t.responseTime)
+	v := rules.Evaluate(&http.Request{Header: t.request.CachingHeader()}, http.StatusOK, h, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, m, v, t.request)
 	m.Verdict.Explicit = false // see mayBeBroadcast
 	m.Age = t.ageWithinOwnTTL(m, original)

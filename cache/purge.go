@@ -83,6 +83,11 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	if p.At.IsZero() {
 		p.At = time.Now()
 	}
+	t := keys.ParseTarget(p.URL)
+	if declared := c.optionsOf(keys.PathOf(t.Path)).credentials; p.URL != "" && declared != nil {
+		t.Query = declared.Parameters.Strip(t.Query)
+		p.URL = t.String()
+	}
 	c.purges.lastPurge.Store(p.At.UnixNano())
 	rule := purgelist.Compile(p, &c.keys)
 	c.purges.recent.Add(rule)
@@ -95,7 +100,6 @@ func (c *Cache) purge(p purge.Order) (n int) {
 		return true
 	}
 	if p.URL != "" {
-		t := keys.ParseTarget(p.URL)
 		c.store.loadStubs(c.keys.From("", t.Path, t.Query).ID)
 		for _, o := range c.store.table.findByPath(p.URL) {
 			hit(o)

@@ -11,6 +11,7 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
@@ -38,6 +39,9 @@ type viewerRequest struct {
 	own             *fillRequest // what a fill would have sent, if the viewer's own request follows a denial
 	endProbe        func()       // nil unless that request is a probe
 	hasAwaitedProbe bool
+
+	claim        *credential.Claim // nil unless the option credential applies
+	refusedFills int
 }
 
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
@@ -84,6 +88,15 @@ func (v *viewerRequest) serveGet() {
 	// Peers and looping proxies always add Via. A request that starts no fill, as from a new owner, cannot loop.
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
 		return
+	}
+	switch q.options.effectOn(v.req) {
+	case noEffect:
+		delete(h, sharing.CheckedHeader)
+	case proxiedForViewer:
+		v.forward("bypass", nil)
+		return
+	case sharedAfterCheck:
+		v.beginClaim(q.options)
 	}
 	for range maxLookups {
 		if v.tryServe(&q) {
@@ -138,7 +151,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		return true
 	}
 	why := forwardReason(o, m, c.store.table.variants(q.key.ID))
-	isUncacheable := f.uncacheableUntil.After(now) || o == nil && c.sharing.IsPrivate(v.key, q.path)
+	isUncacheable := f.uncacheableUntil.After(now) || o == nil && v.claim == nil && c.sharing.IsPrivate(v.key, q.path)
 	if reason := v.bypassReason(o, d, isUncacheable, why); reason != "" {
 		v.forward(reason, nil)
 		return true
@@ -225,7 +238,7 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 		return v.respond(o, m, time.Now())
 	}
 	if o != nil && f.result.denial != sharing.NotDenied {
-		c.hints.accepted.Remove(m.viewerAt(v.addr()))
+		c.verdicts.Revoke(m.viewerAt(v.addr()))
 	}
 	if v.isFromPeer() && f.result.status >= http.StatusBadRequest && res == nil {
 		v.attempts.Report(v.w.Header())
@@ -379,6 +392,9 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 func (v *viewerRequest) fillRequest() *fillRequest {
 	a := v.c.newFillRequest(v.req)
 	a.Key, a.HasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
+	if v.claim != nil {
+		a.Request, a.claim = v.claim.Request(), v.claim
+	}
 	if header := v.byteRange.Header; header != "" {
 		a.Key.ID += rangeSeparator + header
 	}

@@ -32,6 +32,9 @@ type responseBodyPlan struct {
 // respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
 // was written; the caller then repeats the lookup.
 func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (done bool) {
+	if v.claim != nil && !v.admit(m) {
+		return true
+	}
 	if v.status.stale && !v.mayContinue(m, now) {
 		v.status = cacheStatus{fwd: "stale"}
 		v.fail(&proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})

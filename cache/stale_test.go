@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/proxy/verdict"
 )
 
 // A delayedOrigin responds after a delay, with a status or with the next handler.
@@ -104,7 +106,7 @@ func TestStaleObjectsThatWaitForTheOrigin(t *testing.T) {
 				r.get(c.target)
 				o.delay.Store(int64(2 * staleWait))
 				o.status.Store(http.StatusForbidden)
-				time.Sleep(verdictTTL - staleWait/2)
+				time.Sleep(verdict.TTL - staleWait/2)
 				r.expect(r.get(c.target, c.header...), http.StatusForbidden, "*", "")
 			})
 		})

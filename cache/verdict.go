@@ -6,28 +6,17 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
+	"weir/proxy/verdict"
 )
 
 // An origin that has served a request with a credential has given a verdict on that credential, which may expire or be
 // revoked long before the file changes. The verdict therefore has a lifetime of its own, beside the file's freshness.
-
-const (
-	// verdictTTL is how long a verdict admits requests.
-	verdictTTL = 30 * time.Second
-	// acceptedTTL is the longest pause after which an accepted viewer continues while the origin is down.
-	acceptedTTL = 5 * time.Minute
-	// maxAccepted bounds the viewers that are remembered as accepted.
-	maxAccepted = 1 << 16
-	// verdictParameter gives a lower edge the seconds that are left of a verdict, in Cache-Status.
-	verdictParameter = "; verdict="
-)
 
 // keyedQuery returns the query in the object's key.
 func (m *objectMetadata) keyedQuery() string {
@@ -42,6 +31,9 @@ func (m *objectMetadata) isChecked() bool {
 	if m.Query == "" && len(m.Vary) == 0 { // the common case
 		return false
 	}
+	if slices.Contains(m.Vary, sharing.CheckedHeader) { // each viewer has a verdict of its own
+		return false
+	}
 	if m.Verdict.Shared || m.HasRuleTTL || m.Status >= http.StatusBadRequest {
 		return false
 	}
@@ -50,7 +42,7 @@ func (m *objectMetadata) isChecked() bool {
 
 // verdictLeft returns how long the verdict on a checked object still admits requests.
 func (m *objectMetadata) verdictLeft(now time.Time) time.Duration {
-	return verdictTTL - now.Sub(cmp.Or(m.Accepted, m.Answered))
+	return verdict.TTL - now.Sub(cmp.Or(m.Accepted, m.Answered))
 }
 
 func (m *objectMetadata) needsVerdict(now time.Time) bool {
@@ -63,22 +55,6 @@ func (m *objectMetadata) usability(now time.Time, d rules.RequestDirectives) rul
 		return rules.MustValidate
 	}
 	return m.Verdict.Usability(m.age(now), d)
-}
-
-// acceptedAt returns the time of the verdict in a response that has just arrived. It is older if it comes from the
-// cache of another edge.
-func acceptedAt(h http.Header) time.Time {
-	members := strings.Join(h["Cache-Status"], ",")
-	_, value, ok := strings.Cut(members[strings.LastIndexByte(members, ',')+1:], verdictParameter)
-	if !ok {
-		return time.Now()
-	}
-	value, _, _ = strings.Cut(value, ";")
-	seconds, err := strconv.ParseUint(value, 10, 16)
-	if err != nil {
-		return time.Now()
-	}
-	return time.Now().Add(min(0, time.Duration(seconds)*time.Second-verdictTTL))
 }
 
 // renewByHead renews the verdict on a fresh object that has no validator, for which a GET would fetch the media again.
@@ -108,27 +84,23 @@ func (f *cacheFill) renewByHead(ctx context.Context) bool {
 		f.cached.expire()
 		return false
 	}
-	f.cached.update(func(m *objectMetadata) { m.Accepted = acceptedAt(res.Header) })
+	f.cached.update(func(m *objectMetadata) { m.Accepted = sharing.AcceptedAt(res.Header) })
 	f.c.metrics.validated.inc()
 	f.result.object, f.result.status = f.cached, res.StatusCode
 	f.finish(outcomeValidated, nil)
 	return true
 }
 
-// An acceptedViewer is a client with the credentials of a checked object.
-type acceptedViewer struct {
-	addr                 netip.Addr
-	host, query, variant string
-}
-
-func (m *objectMetadata) viewerAt(addr netip.Addr) acceptedViewer {
-	return acceptedViewer{addr, m.key().Host(), sharing.CredentialsIn(m.keyedQuery()), m.Variant}
+// viewerAt identifies the client at addr with the credentials of a checked object.
+func (m *objectMetadata) viewerAt(addr netip.Addr) verdict.Key {
+	credentials := sharing.CredentialsIn(m.keyedQuery()) + "\n" + m.Variant
+	return verdict.Key{Addr: addr, Credentials: credentials, Scope: "host " + m.key().Host()}
 }
 
 // noteAccepted records that the viewer at addr is served from m.
 func (c *Cache) noteAccepted(m *objectMetadata, addr netip.Addr, now time.Time) {
 	if m.isChecked() {
-		c.hints.accepted.Add(m.viewerAt(addr), now)
+		c.verdicts.Accept(m.viewerAt(addr), now)
 	}
 }
 
@@ -138,7 +110,6 @@ func (v *viewerRequest) mayContinue(m *objectMetadata, now time.Time) bool {
 	if !m.needsVerdict(now) {
 		return true
 	}
-	last, _ := v.c.hints.accepted.Get(m.viewerAt(v.addr()))
-	isEdge := strings.Contains(strings.Join(v.req.Header["Via"], ","), idPrefix)
-	return now.Sub(last) < acceptedTTL && !isEdge
+	isEdge := strings.Contains(strings.Join(v.req.Header["Via"], ","), sharing.EdgePrefix)
+	return v.c.verdicts.IsInGrace(m.viewerAt(v.addr())) && !isEdge
 }

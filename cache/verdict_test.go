@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/verdict"
 )
 
 // A checkingOrigin serves a file to requests that have the word "good" anywhere, as long as its status is 200.
@@ -57,7 +58,7 @@ func TestVerdictExpiresWithoutFetchingMediaAgain(t *testing.T) {
 					}
 					for range 3 {
 						r.expect(get(), 200, "media", "fwd=")
-						pass(verdictTTL - time.Second)
+						pass(verdict.TTL - time.Second)
 						r.expect(get(), 200, "media", "hit; ttl=1;")
 						pass(time.Second)
 					}
@@ -89,7 +90,7 @@ func TestVerdictIsWaived(t *testing.T) {
 			r := startCache(t, newCheckingOrigin("Cache-Control", c.directives).serve)
 			r.setRules(c.rules)
 			r.get(c.target)
-			pass(verdictTTL + time.Second)
+			pass(verdict.TTL + time.Second)
 			r.expect(r.get(c.target), 200, "media", "; hit")
 		})
 	}
@@ -109,7 +110,7 @@ func TestOnlyAcceptedViewersContinueWhileOriginIsDown(t *testing.T) {
 			for _, client := range []string{"192.0.2.1", "192.0.2.2", "192.0.2.3"} {
 				f(client, 200)
 			}
-			pass(verdictTTL)
+			pass(verdict.TTL)
 			o.status.Store(http.StatusForbidden)
 			f("192.0.2.2", 403)
 			o.status.Store(failure)
@@ -118,7 +119,7 @@ func TestOnlyAcceptedViewersContinueWhileOriginIsDown(t *testing.T) {
 				f("192.0.2.1", 503, "Via", "1.1 weir-lower")
 				f("192.0.2.2", 503)
 				f("192.0.2.9", 503)
-				pass(acceptedTTL - time.Second)
+				pass(verdict.Grace - time.Second)
 			}
 			f("192.0.2.3", 503)
 		})
@@ -133,7 +134,7 @@ func TestVerdictAgesAcrossEdges(t *testing.T) {
 		lower := startCache(t, upper.edge.Config.Handler.ServeHTTP)
 		upper.get("/1.ts?key=good")
 		o.status.Store(http.StatusForbidden)
-		pass(verdictTTL - time.Second)
+		pass(verdict.TTL - time.Second)
 		lower.expect(lower.get("/1.ts?key=good"), 200, "media", "")
 		pass(time.Second)
 		lower.expect(lower.get("/1.ts?key=good"), 403, "", "")

@@ -134,3 +134,16 @@ func Queries(text []byte, n int) (queries []string) {
 	}
 	return queries
 }
+
+// EditQueries returns text with edit applied to each of its Queries.
+func EditQueries(text []byte, edit func(query string) string) []byte {
+	return uriQuery.ReplaceAllFunc(text, func(match []byte) []byte {
+		query := string(match[1:])
+		if strings.Contains(query, "&amp;") {
+			query = strings.ReplaceAll(edit(strings.ReplaceAll(query, "&amp;", "&")), "&", "&amp;")
+		} else {
+			query = edit(query)
+		}
+		return []byte(strings.TrimSuffix("?"+query, "?"))
+	})
+}

@@ -45,7 +45,17 @@ const (
 var ErrNotMPD = errors.New("not an MPD")
 
 // ReadMPD parses an MPD. If it is truncated or malformed, the result covers the part before the error.
-func ReadMPD(text []byte) (*DASH, error) {
+func ReadMPD(text []byte) (*DASH, error) { return new(mpdParser).parse(text) }
+
+// MediaURIs returns the segment URIs of each Representation in an MPD, or its template with $Number$ or $Time$ left in
+// place. They total at most 16 MiB.
+func MediaURIs(text []byte) [][]string {
+	p := mpdParser{mediaBudget: 4 * MaxSize}
+	_, _ = p.parse(text) // other text has no URIs
+	return p.mediaURIs
+}
+
+func (p *mpdParser) parse(text []byte) (*DASH, error) {
 	if len(text) > MaxSize || !bytes.Contains(text, []byte("MPD")) {
 		return nil, ErrNotMPD
 	}
@@ -53,7 +63,6 @@ func ReadMPD(text []byte) (*DASH, error) {
 	x.Strict = false
 	// The relevant values are ASCII, so the declared encoding does not matter.
 	x.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
-	w := mpdParser{}
 	for {
 		token, err := x.RawToken()
 		if err != nil {
@@ -61,24 +70,24 @@ func ReadMPD(text []byte) (*DASH, error) {
 		}
 		switch e := token.(type) {
 		case xml.StartElement:
-			if w.mpd == nil && e.Name.Local != "MPD" {
+			if p.mpd == nil && e.Name.Local != "MPD" {
 				return nil, ErrNotMPD
 			}
-			w.begin(e)
+			p.begin(e)
 		case xml.EndElement:
-			if w.mpd != nil {
-				w.end(e.Name.Local)
+			if p.mpd != nil {
+				p.end(e.Name.Local)
 			}
 		case xml.CharData:
-			w.text(string(e))
+			p.text(string(e))
 		}
 	}
-	if w.mpd == nil {
+	if p.mpd == nil {
 		return nil, ErrNotMPD
 	}
-	w.endPeriod()
-	w.mpd.Sum = w.hash.Sum64()
-	return w.mpd, nil
+	p.endPeriod()
+	p.mpd.Sum = p.hash.Sum64()
+	return p.mpd, nil
 }
 
 // The nesting levels of an MPD.
@@ -107,6 +116,10 @@ type mpdParser struct {
 	hasSegmentList bool    // the Representation has SegmentURLs, which override the template
 	hasMaxDuration bool    // the MPD has maxSegmentDuration
 	rangeURIs      int     // total bytes of the URIs in DASH.Ranges
+
+	mediaBudget int // in bytes
+	mediaURIs   [][]string
+	segments    []string // of the Representation
 
 	start    float64 // of the Period, in seconds
 	offset   float64 // presentationTimeOffset
@@ -150,7 +163,7 @@ func (p *mpdParser) begin(e xml.StartElement) {
 	case "SegmentURL":
 		p.hasSegmentList = true
 		p.ticks += p.duration
-		p.addFolder(attrValue(e, "media"))
+		p.addMedia(attrValue(e, "media"))
 		p.addRange(cmp.Or(attrValue(e, "index"), attrValue(e, "media")), attrValue(e, "indexRange"))
 		p.addRange(attrValue(e, "media"), attrValue(e, "mediaRange"))
 	case "Initialization":
@@ -194,12 +207,15 @@ func (p *mpdParser) end(name string) {
 	switch name {
 	case "Representation":
 		if !p.hasSegmentList {
-			p.addFolder(innermost(p.media))
+			p.addMedia(innermost(p.media))
 			if first := innermost(p.init); first != "" {
-				p.addFolder(first)
+				p.addFolder(p.expand(first))
 			}
 		}
-		p.level = inAdaptationSet
+		if p.segments != nil {
+			p.mediaURIs = append(p.mediaURIs, p.segments)
+		}
+		p.level, p.segments = inAdaptationSet, nil
 	case "AdaptationSet":
 		p.level = inPeriod
 	case "Period":
@@ -298,10 +314,23 @@ func (p *mpdParser) addRange(ref, byteRange string) {
 	}
 }
 
-// addFolder adds the directory of a segment URL to DASH.Folders. If the URL, media, is empty, it uses the current
-// Representation's BaseURL. It skips directories whose names vary per segment.
-func (p *mpdParser) addFolder(media string) {
-	uri := p.resolve(strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(media))
+// expand returns the URI of a segment or template of the current Representation, or its BaseURL if ref is empty.
+func (p *mpdParser) expand(ref string) string {
+	return p.resolve(strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(ref))
+}
+
+// addMedia adds a segment or template to DASH.Folders, and to the result of MediaURIs.
+func (p *mpdParser) addMedia(ref string) {
+	uri := p.expand(ref)
+	p.addFolder(uri)
+	if ref != "" && p.mediaBudget >= len(uri) {
+		p.segments = append(p.segments, uri)
+		p.mediaBudget -= len(uri)
+	}
+}
+
+// addFolder adds the directory of a segment to DASH.Folders. It skips directories whose names vary per segment.
+func (p *mpdParser) addFolder(uri string) {
 	p.mpd.Beside = p.mpd.Beside || uri != "" && !strings.Contains(uri, "/")
 	uri = uri[:strings.LastIndexByte(uri, '/')+1]
 	if uri != "" && len(uri) <= maxURI && !strings.Contains(uri, "$") && len(p.mpd.Folders) < maxFolders &&

@@ -81,7 +81,7 @@ type File struct {
 
 	NewRequest func() *http.Request // returns the request for the whole file
 	Send       func(*http.Request) (*http.Response, error)
-	HasUnkeyed bool // the requests have unkeyed parameters
+	HasUnkeyed bool // the requests have credentials that are not in the key
 }
 
 // Open returns a reader for the range s. It sends a request on the first read.
@@ -168,7 +168,8 @@ var ErrNoSlice = errors.New("no slice")
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
 // its range, which may differ from the requested end.
 func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
-	if res.StatusCode == http.StatusGone && f.HasUnkeyed { // the usual status for an expired secure_link of nginx
+	mayBeRefusal := res.StatusCode == http.StatusGone || res.StatusCode == http.StatusNotFound // as of nginx's secure_link
+	if mayBeRefusal && f.HasUnkeyed {
 		return 0, fmt.Errorf("%w: got %s", ErrNoSlice, res.Status)
 	}
 	switch res.StatusCode {

@@ -48,6 +48,9 @@ func IsFailure(res *http.Response) bool {
 // with the headers that were added after the origin denied the request and, unless the response is public, with the
 // viewer's credential headers.
 func (r *Request) VaryHeaders(named []string, response http.Header) []string {
+	if r.IsChecked() {
+		named = slices.DeleteFunc(named, r.mayIdentify)
+	}
 	if len(r.credentials) > 0 && !rules.IsPublic(response) {
 		named = union(named, r.credentials)
 	}
@@ -75,7 +78,15 @@ func (r *Request) AddedHeaders() int { return len(r.extra) }
 
 // HasUnkeyedCookies reports whether the request forwards cookies that the response will not vary by.
 func (r *Request) HasUnkeyedCookies() bool {
-	return r.Header["Cookie"] != nil && !slices.Contains(r.extra, "Cookie")
+	return r.Header["Cookie"] != nil && !slices.Contains(r.extra, "Cookie") && !r.IsChecked()
+}
+
+// CachingHeader returns the request header for the rules of RFC 9111, which restrict a request with Authorization.
+func (r *Request) CachingHeader() http.Header {
+	if r.IsChecked() {
+		return nil
+	}
+	return r.Header
 }
 
 // minSecretSize is the length from which a credential is recognized without its name.
@@ -97,7 +108,8 @@ func (r *Request) unkeyedParameters() []string {
 func (r *Request) Secrets(vary []string) []string {
 	pairs := r.unkeyedParameters()
 	for name, values := range r.Header {
-		if !IsCredential(name) || slices.Contains(vary, name) {
+		isDeclared := r.IsChecked() && slices.Contains(r.declared.Headers, name)
+		if !IsCredential(name) && !isDeclared || slices.Contains(vary, name) {
 			continue
 		}
 		for value := range strings.SplitSeq(strings.Join(values, ";"), ";") {

@@ -72,6 +72,11 @@ func (r *Request) IsAccepted(res *http.Response) bool {
 		DenialOf(r.Class, res.StatusCode, res.Header) == NotDenied
 }
 
+// IsFile reports whether a response has the requested file or a range of it, and not a page in its place.
+func IsFile(res *http.Response) bool {
+	return (res.StatusCode == http.StatusOK || res.StatusCode == http.StatusPartialContent) && !IsHTML(res.Header)
+}
+
 // HasUntriedHeaders reports whether the viewer has headers that might make the origin accept what it has answered with
 // the given status, to a request that had only the headers in sent. User-Agent counts only after 401 and 403, because
 // nearly every player sends it.

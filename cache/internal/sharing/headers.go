@@ -45,6 +45,11 @@ func isStrippedHeader(name string) bool {
 		slices.ContainsFunc(strippedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
 }
 
+// mayMatter reports whether the origin may need a header to accept a viewer.
+func mayMatter(name string) bool {
+	return !isStrippedHeader(name) && !slices.Contains(irrelevantHeaders, name) && !strings.HasPrefix(name, "Sec-")
+}
+
 // credentialWords are substrings of header names that suggest a credential.
 var credentialWords = []string{
 	"token", "auth", "key", "secret", "signature", "ticket", "password", "credential", "session", "account",
@@ -52,8 +57,7 @@ var credentialWords = []string{
 
 // IsCredentialHeader reports whether a header other than Cookie probably carries a viewer's credential.
 func IsCredentialHeader(name string) bool {
-	if isStrippedHeader(name) || slices.Contains(irrelevantHeaders, name) || strings.HasPrefix(name, "Sec-") ||
-		strings.HasPrefix(name, "Proxy-") {
+	if !mayMatter(name) || strings.HasPrefix(name, "Proxy-") {
 		return false
 	}
 	name = strings.ToLower(name)
@@ -136,7 +140,7 @@ func (r *Request) classifyHeaders() {
 				r.withheld = http.Header{}
 			}
 			r.withheld[name] = values
-		case !isStrippedHeader(name) && !slices.Contains(irrelevantHeaders, name) && !strings.HasPrefix(name, "Sec-"):
+		case mayMatter(name):
 			r.hasHidden = true
 		}
 	}

@@ -28,6 +28,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/httprule"
 )
 
 // A Request is a viewer's request reduced to what may be sent to the origin on behalf of several viewers.
@@ -47,6 +48,8 @@ type Request struct {
 	HasUnknown  bool            // an unrecognized header is forwarded, so the response may be personalized
 	CoalesceKey string          // requests with equal values share a fill
 
+	declared *httprule.Credentials // see NewCheckedRequest
+
 	isMedia     bool        // the media rules apply
 	identity    string      // the Authorization and Cookie values that are always sent
 	credentials []string    // names of the credential headers that are always sent
@@ -65,9 +68,8 @@ type Edge struct {
 	IsMedia bool // it applies the media rules to the requested file
 }
 
-// NewRequest reduces a viewer's request to one that can be shared. It has the headers that the origin is known to
-// require.
-func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
+// newRequest returns a Request with all end-to-end headers of req but Accept-Encoding.
+func newRequest(req *http.Request, e Edge) Request {
 	r := Request{
 		Key: e.Keys.Of(req), ViewerQuery: req.URL.RawQuery, Name: keys.NameOf(req.URL.Path, req.URL.RawPath),
 		Path: req.URL.Path, ViewerHost: req.Host, Class: media.ClassOfPath(req.URL.Path), isMedia: e.IsMedia,
@@ -79,11 +81,21 @@ func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
 	}
 	r.Header = forward.RequestHeader(req, e.ID) // without Forwarded, because the fill is not for one viewer
 	delete(r.Header, "Accept-Encoding")
+	return r
+}
+
+// noIdentity separates Authorization from Cookie in Request.identity.
+const noIdentity = "\x00"
+
+// NewRequest reduces a viewer's request to one that can be shared. It has the headers that the origin is known to
+// require.
+func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
+	r := newRequest(req, e)
 	r.classifyHeaders()
 	if codings := rules.NormalizeAcceptEncoding(req.Header); codings != "" && r.Forwards("Accept-Encoding") {
 		r.Header["Accept-Encoding"] = []string{codings}
 	}
-	r.identity = strings.Join(req.Header["Authorization"], ",") + "\x00" + strings.Join(r.Header["Cookie"], ";")
+	r.identity = strings.Join(req.Header["Authorization"], ",") + noIdentity + strings.Join(r.Header["Cookie"], ";")
 	var required []string
 	if !r.IsFromPeer {
 		required = m.requiredFor(&r).names
@@ -112,6 +124,9 @@ func (r *Request) HTTP(ctx context.Context) *http.Request {
 	if r.IsForLeader() {
 		SetClient(h, r.Client)
 	}
+	if r.IsChecked() {
+		h[CheckedHeader] = []string{r.CoalesceKey}
+	}
 	switch {
 	case h["User-Agent"] != nil:
 	case r.isMedia:
@@ -128,14 +143,31 @@ func (r *Request) HTTP(ctx context.Context) *http.Request {
 func (r *Request) CanAddQuery() bool { return r.ViewerQuery != r.Key.Query }
 
 // IsAnonymous reports whether the request forwards neither Authorization nor Cookie by default.
-func (r *Request) IsAnonymous() bool { return r.identity == "\x00" }
+func (r *Request) IsAnonymous() bool { return r.identity == noIdentity }
 
 // IsPublic reports whether the request has no headers by which the origin could tell viewers apart.
 func (r *Request) IsPublic() bool { return r.IsAnonymous() && len(r.extra)+len(r.credentials) == 0 }
 
+// CanUsePeer reports whether another edge may make the fill.
+func (r *Request) CanUsePeer() bool {
+	if r.IsChecked() { // an edge without the rule would send such a header, and share the response
+		return r.isMedia || !slices.ContainsFunc(slices.Collect(maps.Keys(r.Header)), r.mayIdentify)
+	}
+	return r.IsPublic() && !r.HasFullKey && r.Class != media.EncryptionKey
+}
+
+// keyedQuery returns the parameters of the shared key.
+func (r *Request) keyedQuery() string {
+	_, query, _ := strings.Cut(r.SharedKey.ID, "?")
+	return query
+}
+
 // IsForLeader reports whether the request may have a credential, and so goes with its leader's address. Such a request
 // is not repeated unchanged for that viewer, since the credential may be valid only once.
 func (r *Request) IsForLeader() bool {
+	if r.IsChecked() {
+		return true
+	}
 	hasHeader := slices.ContainsFunc(r.extra, func(name string) bool {
 		return IsCredential(name) && r.Header[name] != nil
 	})
@@ -150,6 +182,9 @@ func (r *Request) IsOwn() bool {
 
 // MayBePersonal reports whether the origin gets a header by which it may identify the viewer.
 func (r *Request) MayBePersonal() bool {
+	if r.IsChecked() {
+		return false
+	}
 	for name := range r.Header {
 		isRepeated := slices.Contains(r.extra, name) && !IsCredential(name)
 		if !isRepeated && (name == "Cookie" || isUnknownHeader(name)) {

@@ -1,0 +1,187 @@
+// Package credential asks an HTTP origin whether a viewer may have a cached file, for the rule option credential.
+//
+// A check requests the file's first byte with the viewer's credentials and address. It is a GET, because a signature
+// may cover the method, and MediaMTX does not answer HEAD. A fill that the viewer has led counts as a check.
+//
+// An acceptance covers that file. If the file is a segment, the check is then repeated without credentials:
+//
+//   - If the origin refuses that, the credentials have made the difference, and the verdict covers the rendition.
+//   - Otherwise the file is open, as a preview is, and says nothing about the credentials. The viewer then shares only
+//     the other open files of the rendition, which are fetched without credentials. SRS has only such segments.
+//
+// Refusals are not remembered. Each refused request costs the origin one request, as it does without an edge.
+package credential
+
+import (
+	"context"
+	"hash/maphash"
+	"io"
+	"net/http"
+	"sync"
+	"time"
+
+	"weir/cache/internal/sharing"
+	"weir/cache/rules"
+	"weir/proxy/hashlru"
+	"weir/proxy/outcome"
+	"weir/proxy/search"
+	"weir/proxy/verdict"
+)
+
+const (
+	// renewalTimeout is how long the origin has to answer about a viewer that it has accepted before.
+	renewalTimeout = 5 * time.Second
+	// maxExtensionWait is how long a request waits for the verdict on the viewer's previous segment to be extended.
+	maxExtensionWait = time.Second
+	// failurePause is how long no request without credentials is sent for a rendition after one has failed. Some
+	// origins answer them all with 500.
+	failurePause = 10 * time.Second
+	// maxRemembered bounds the files that are known to be protected, and the paused renditions.
+	maxRemembered = 1 << 14
+)
+
+// Config has what a Checker needs of the cache.
+type Config struct {
+	Verdicts *verdict.Table
+	Timeout  time.Duration // for the check of a new viewer
+	Send     func(*http.Request, *search.Attempts) (*http.Response, error)
+	Spawn    func(work func(context.Context)) bool // returns false if work will not run
+}
+
+// A Checker makes the checks of one cache. It is safe for concurrent use.
+type Checker struct {
+	cfg            Config
+	seed           maphash.Seed
+	listed         *hashlru.Map[string, renditionID] // by the key ID of a segment or template
+	protectedUntil *hashlru.Map[string, time.Time]   // by key ID
+	pausedUntil    *hashlru.Map[renditionID, time.Time]
+
+	mu         sync.Mutex
+	extensions map[verdict.Key]chan struct{} // the pending ones; at most verdict.MaxRenewals
+}
+
+// NewChecker returns a Checker that knows no renditions.
+func NewChecker(cfg Config) *Checker {
+	return &Checker{
+		cfg: cfg, seed: maphash.MakeSeed(), listed: hashlru.New[string, renditionID](maxListed),
+		protectedUntil: hashlru.New[string, time.Time](maxRemembered),
+		pausedUntil:    hashlru.New[renditionID, time.Time](maxRemembered),
+		extensions:     map[verdict.Key]chan struct{}{},
+	}
+}
+
+// An answer is the meaning of the response to a check.
+type answer uint8
+
+const (
+	noVerdict answer = iota
+	accepted
+	refused
+)
+
+// A check asks whether the origin would send a file.
+type check struct {
+	request  *sharing.Request
+	size     int64 // of the cached file; -1 if unknown
+	timeout  time.Duration
+	attempts *search.Attempts // may be nil
+}
+
+// A result has either an error or a response, which must be closed.
+type result struct {
+	answer  answer
+	expires time.Time // of an acceptance
+	res     *http.Response
+	err     error
+}
+
+// send makes a check. Its timeout does not apply to the body.
+func (c *Checker) send(ctx context.Context, k check) (r result) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	timer := time.AfterFunc(k.timeout, func() { cancel(context.DeadlineExceeded) })
+	defer timer.Stop()
+	req := k.request.HTTP(ctx)
+	req.Header.Set("Range", "bytes=0-0")
+	outcome.TraceOf(ctx).SetHeaders(req.Header)
+	r.res, r.err = c.cfg.Send(req, k.attempts)
+	switch {
+	case r.err != nil && ctx.Err() != nil:
+		r.err = context.Cause(ctx)
+	case r.err != nil, sharing.IsFailure(r.res):
+	case !sharing.IsFile(r.res) || !hasSize(r.res, k.size): // some origins refuse with a placeholder video
+		r.answer = refused
+	default:
+		r.expires = sharing.AcceptedAt(r.res.Header).Add(verdict.TTL)
+		if r.expires.After(time.Now()) { // otherwise an upper tier has no verdict either
+			r.answer = accepted
+		}
+	}
+	return r
+}
+
+// hasSize reports whether a response may be for a file of the given size.
+func hasSize(res *http.Response, size int64) bool {
+	got := res.ContentLength
+	if res.StatusCode == http.StatusPartialContent {
+		_, got, _ = rules.ParseContentRange(res.Header.Get("Content-Range"))
+	}
+	return got == size || got < 0 || size < 0
+}
+
+// maxDiscarded is the longest body that is read only to keep its connection.
+const maxDiscarded = 4 << 10
+
+func (r result) close() {
+	if r.res == nil {
+		return
+	}
+	body := r.res.Body
+	if n := r.res.ContentLength; n > 0 && n <= maxDiscarded {
+		defer time.AfterFunc(time.Second, func() { _ = body.Close() }).Stop()
+		_, _ = io.Copy(io.Discard, body)
+	}
+	_ = body.Close()
+}
+
+// spawn runs work in the background, and then done.
+func (c *Checker) spawn(work func(context.Context), done func()) {
+	isStarted := c.cfg.Spawn(func(ctx context.Context) {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		defer done()
+		work(ctx)
+	})
+	if !isStarted {
+		done()
+	}
+}
+
+// beginExtension returns nil if a verdict is already being extended to the rendition of k, or too many are.
+func (c *Checker) beginExtension(k verdict.Key) (end func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.extensions[k] != nil || len(c.extensions) >= verdict.MaxRenewals {
+		return nil
+	}
+	c.extensions[k] = make(chan struct{})
+	return func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		close(c.extensions[k])
+		delete(c.extensions, k)
+	}
+}
+
+// awaitExtension saves a player that fills its buffer a check for each segment.
+func (c *Checker) awaitExtension(k verdict.Key) {
+	c.mu.Lock()
+	done := c.extensions[k]
+	c.mu.Unlock()
+	if done == nil {
+		return
+	}
+	select {
+	case <-done:
+	case <-time.After(maxExtensionWait):
+	}
+}

@@ -1,0 +1,124 @@
+package sharing
+
+import (
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+
+	"weir/cache/media"
+	"weir/cache/rules"
+	"weir/proxy"
+	"weir/proxy/httprule"
+)
+
+// Under the rule option credential, a fill takes none of the steps. It sends what its leader has sent, and the response
+// is for every viewer that the origin accepts. Package credential asks the origin about those.
+
+// CheckedHeader marks a request whose viewer gets nothing without the origin's verdict. The stored response varies by
+// it, so that no other request finds it, not even after the rule has been removed. Only another edge may send it.
+const CheckedHeader = "Weir-Checked"
+
+// The values of CheckedHeader between edges. A viewer with a verdict never waits for the fill of one without.
+const (
+	acceptedViewer = "accepted"
+	newViewer      = "new"
+)
+
+// MarkChecked makes the header of a viewer's request select the responses to checked requests.
+func MarkChecked(h http.Header) { h[CheckedHeader] = []string{"1"} }
+
+// NewCheckedRequest returns the request for a viewer under the given rule. e.Keys must leave its parameters unkeyed.
+func NewCheckedRequest(req *http.Request, e Edge, declared *httprule.Credentials) Request {
+	r := newRequest(req, e)
+	maps.DeleteFunc(r.Header, func(name string, _ []string) bool {
+		isNeeded := name == "Referer" || name == "Icy-Metadata" || slices.Contains(declared.Headers, name)
+		return !isNeeded && !mayMatter(name)
+	})
+	MarkChecked(r.Header)
+	r.declared, r.identity, r.extra, r.CoalesceKey = declared, noIdentity, []string{CheckedHeader}, newViewer
+	if r.IsFromPeer && req.Header.Get(CheckedHeader) == acceptedViewer {
+		r.SetAccepted()
+	}
+	return r
+}
+
+// IsChecked reports whether r comes from NewCheckedRequest.
+func (r *Request) IsChecked() bool { return r.declared != nil }
+
+// SetAccepted records that the viewer of a checked request has a verdict.
+func (r *Request) SetAccepted() { r.CoalesceKey = acceptedViewer }
+
+// CanJoin reports whether r may wait for the response to the fill of another viewer.
+func (r *Request) CanJoin(fill *Request) bool {
+	return r.CoalesceKey == fill.CoalesceKey || r.IsChecked() && fill.CoalesceKey == acceptedViewer
+}
+
+// trackingParameters are added by players and links. No origin checks them, and some change with every request.
+var trackingParameters = proxy.QueryFilter{
+	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl", "_",
+}
+
+// Credentials returns all that a checked request tells the origin about its viewer, apart from the address.
+func (r *Request) Credentials() string {
+	var b strings.Builder
+	keyed := strings.Split(r.keyedQuery(), "&")
+	for pair := range strings.SplitSeq(r.Key.Query, "&") {
+		if r.declared.Parameters.Has(pair) || !slices.Contains(keyed, pair) && !trackingParameters.Has(pair) {
+			b.WriteString(pair + "&")
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
+		b.WriteString("\n" + name + ":" + strings.Join(r.Header[name], "\r"))
+	}
+	return b.String()
+}
+
+// WithoutCredentials returns a checked request as the same player would send it for a stranger.
+func (r *Request) WithoutCredentials() Request {
+	stranger := *r
+	stranger.Key.Query, stranger.ViewerQuery, stranger.Header = r.keyedQuery(), r.keyedQuery(), maps.Clone(r.Header)
+	maps.DeleteFunc(stranger.Header, func(name string, _ []string) bool { return r.mayIdentify(name) })
+	return stranger
+}
+
+// mayIdentify reports whether a header of a checked request may be a credential.
+func (r *Request) mayIdentify(name string) bool {
+	isUnknown := isUnknownHeader(name) && name != "Referer" && name != CheckedHeader
+	return isUnknown || name == "Cookie" || slices.Contains(r.declared.Headers, name)
+}
+
+// RemoveCredentials removes the headers of a response that are for the viewer of a checked request.
+func (r *Request) RemoveCredentials(h http.Header) {
+	secrets := r.Secrets(nil)
+	maps.DeleteFunc(h, func(name string, values []string) bool {
+		isEcho := !slices.Contains(fileHeaders, name) && hasSecret([]byte(strings.Join(values, ",")), secrets)
+		return isEcho || name == "Set-Cookie" || IsCredentialHeader(name) || slices.Contains(r.declared.Headers, name)
+	})
+}
+
+// fileHeaders describe a file. A viewer must not remove one for all others by sending its value as a cookie.
+var fileHeaders = []string{
+	"Accept-Ranges", "Cache-Control", "Cache-Status", "Cdn-Cache-Control", "Content-Encoding", "Content-Type", "Date",
+	"Etag", "Expires", "Last-Modified", "Vary",
+}
+
+const (
+	// aesKeySize is the size of an HLS key, whose name and media type may be any.
+	aesKeySize = 16
+	// minFileSize is the size from which a response of an unknown kind is no key or license.
+	minFileSize = 16 << 10
+)
+
+// IsForAllAccepted reports whether the response to a checked request is the same for every viewer that the origin
+// accepts. That holds for media, images and downloads, but not for manifests, keys, or the pages and data of an
+// account. size is -1 if it is unknown.
+func IsForAllAccepted(cl media.FileClass, h http.Header, size int64) bool {
+	if cl != media.Other {
+		return cl == media.Segment && size != aesKeySize
+	}
+	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+	isBinary := mediaType == "" || strings.HasSuffix(mediaType, "/octet-stream") || mediaType == "application/zip"
+	isImage := strings.HasPrefix(mediaType, "image/")
+	return isImage || isBinary && size >= minFileSize || !isBinary && rules.IsPublic(h)
+}
