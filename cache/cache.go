@@ -53,12 +53,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
 	"weir/cache/internal/cors"
 	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
+	"weir/cache/internal/offload"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/prefetch"
 	"weir/cache/internal/sharing"
@@ -91,6 +91,7 @@ type Cache struct {
 	verdicts    *verdict.Table
 	checker     *credential.Checker
 	hints       *learnedOriginBehavior
+	offload     *offload.Monitor
 	prefetch    prefetch.Prefetcher
 	grants      *cors.Grants
 	purges      purgeState
@@ -123,7 +124,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.live = live.NewTracker(max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
-	c.sharing, c.verdicts = sharing.NewMemory(), verdict.NewTable()
+	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
 	c.prefetch = prefetch.Prefetcher{Streams: c.live.Streams, Keys: &c.keys, Fetch: c.prefetchFile}
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
@@ -285,8 +286,6 @@ type learnedOriginBehavior struct {
 	decodableUntil *hashlru.Map[string, time.Time] // by key; see decodableOnlyTTL
 	changed        *hashlru.Map[string, struct{}]  // keys not fetched since an unsafe request changed them
 
-	unshared *lru.Cache[string, unsharedFiles] // by sharing.GroupOf
-
 	directUntil *hashlru.Map[groupClient, time.Time] // see sendFill
 }
 
@@ -294,11 +293,9 @@ type learnedOriginBehavior struct {
 const maxHintKeys = 4096
 
 func newOriginHints() *learnedOriginBehavior {
-	unshared, _ := lru.New[string, unsharedFiles](maxUnshared) // fails only if the size is not positive
 	return &learnedOriginBehavior{
 		decodableUntil: hashlru.New[string, time.Time](maxHintKeys),
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
-		unshared:       unshared,
 		directUntil:    hashlru.New[groupClient, time.Time](maxHintKeys),
 	}
 }

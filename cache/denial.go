@@ -39,9 +39,7 @@ func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (
 	a := f.request
 	f.result.denial = c.sharing.DenialOf(a.Key, a.Path, res.StatusCode, res.Header)
 	f.result.needsQuery = c.sharing.Learn(&a.Request, res)
-	if a.HasFullKey && a.IsAccepted(res) {
-		c.noteUnshared(a)
-	}
+	c.sharing.LearnForManifests(&a.Request, res, func() bool { return c.live.ManifestOf(a.Key.Stream()) != nil })
 	return res, nil
 }
 
@@ -136,13 +134,17 @@ func (v *viewerRequest) probe(status int, sent []string, res *http.Response) pro
 		return shareResponse
 	}
 	closeBody(res)
+	v.awaitProbe(wait)
+	return repeatLookup
+}
+
+func (v *viewerRequest) awaitProbe(done <-chan struct{}) {
 	v.hasAwaitedProbe = true
 	select {
-	case <-wait:
+	case <-done:
 	case <-v.req.Context().Done():
 		panic(http.ErrAbortHandler)
 	}
-	return repeatLookup
 }
 
 // forwardOwn proxies the viewer's own request, which the origin may answer better than the fill request a.
@@ -175,6 +177,8 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 	switch {
 	case v.claim != nil:
 		return v.followChecked(f, res)
+	case r.isForLeader && !isLeader:
+		return false, true
 	case r.needsQuery && v.canAddQuery():
 		closeBody(res)
 		v.addQuery()

@@ -12,6 +12,7 @@ import (
 	"weir/cache/internal/cors"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
+	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
@@ -83,6 +84,9 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if (m.NeedsQuery || f.denial != sharing.NotDenied) && p.Query != q.key.Query {
 		return nil
 	}
+	if c.lacksCookie(m) || c.mayLackTokens(m, q.key, p.Query) {
+		return nil
+	}
 	header := c.cachedHeader(o, m)
 	text, corsFields := header.text, []byte(nil)
 	if text == nil {
@@ -107,6 +111,9 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h.filled = o.TakeFilled()
 	c.touch(o, m, now)
 	c.noteAccepted(m, p.Viewer.Addr.Addr(), now)
+	if m.Class == media.Segment {
+		c.offload.CountShared(q.key.Host(), p.Path, h.size)
+	}
 	c.metrics.countHit(m.Status)
 	proxy.CountDelivery(h.ticket, proxy.CacheHit)
 	age := m.age(now)

@@ -190,57 +190,16 @@ func TestLateFileTeachesNoParameters(t *testing.T) {
 	})
 }
 
-func TestAlertNamesParametersAndAdvisesNoRule(t *testing.T) {
-	for _, directives := range []string{"max-age=600", "private"} {
-		inBubble(t, func(t bubble) {
-			r := startCache(t, requireToken(401, directives))
-			r.get("/b/1.ts?token=bad")
-			r.get("/b/1.key?token=good")
-			r.get("/b/i.m3u8?token=good")
-			r.get("/a/1.ts?token=good1&v=1&sid=2")
-			all := r.Alerts()
-			if len(all) != 1 {
-				t.Fatalf("got %v", all)
-			}
-			text := all[0].Message
-			if !strings.Contains(text, `"/a/*.ts"`) || !strings.Contains(text, `"sid, token"`) ||
-				strings.Contains(text, "-rule") || strings.Contains(text, "unkeyed") {
-				t.Errorf("got %s", text)
-			}
-			r.setRules("/a/*.ts#unkeyed=sid,unkeyed=token,ttl=1m")
-			r.expect(r.get("/a/2.ts?token=good1&sid=2"), 200, "good1", "stored")
-			r.expect(r.get("/a/2.ts?token=good2&sid=3"), 200, "good1", "; hit")
-			if all := r.Alerts(); all != nil {
-				t.Errorf("with the operator's rule: %v", all)
-			}
-		})
-	}
-}
-
-func TestAlertsAreBoundedAndExpire(t *testing.T) {
-	inBubble(t, func(t bubble) {
-		r := startCache(t, requireToken(401, ""))
-		for n := range 2 * maxUnshared {
-			r.get(fmt.Sprintf("/%d/1.ts?token=good", n))
-		}
-		listed := len(r.Alerts())
-		pass(unsharedTTL)
-		if left := len(r.Alerts()); listed != maxUnshared || left != 0 {
-			t.Errorf("%d alerts, and %d later", listed, left)
-		}
-	})
-}
-
 func TestPrefetchKeepsTheViewersParameters(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveText(strings.ReplaceAll(numberedPlaylist(1, ""), ".ts", ".ts?"+req.URL.RawQuery))(w, req)
 		})
-		r.get("/i.m3u8?viewer=stays")
-		r.get("/i.m3u8?viewer=leaves")
-		r.get("/1.ts?viewer=stays")
+		r.get("/i.m3u8?lang=de")
+		r.get("/i.m3u8?lang=fr")
+		r.get("/1.ts?lang=de")
 		synctest.Wait()
-		r.expect(r.get("/2.ts?viewer=stays"), 200, "*", "; hit")
+		r.expect(r.get("/2.ts?lang=de"), 200, "*", "; hit")
 		r.expectOriginRequests("/2.ts", 1)
 	})
 }

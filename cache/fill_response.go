@@ -144,7 +144,7 @@ func (t *fillResponse) handleComplete() {
 	if t.isHalfWritten(m) && t.serveStale(true) || t.keepNewerPlaylist(m) {
 		return
 	}
-	if !m.Verdict.Store && t.bypassIfForEdge() {
+	if t.finishIfPersonal(m) || !m.Verdict.Store && t.bypassIfForEdge() {
 		return
 	}
 	if t.wouldDisplaceFile() || !t.store(m) {

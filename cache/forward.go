@@ -11,6 +11,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 )
 
@@ -29,7 +30,19 @@ func (v *viewerRequest) forward(reason string, given *http.Response) {
 	v.c.metrics.passed.inc()
 	proxy.CountDelivery(v.ticket, proxy.Relayed)
 	ctx := context.WithValue(v.req.Context(), uncachedRequestKey{}, &uncachedRequest{v, given})
-	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v.ticket)
+	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v)
+}
+
+// Sent implements forward.StatsRecorder.
+func (v *viewerRequest) Sent(n int) {
+	v.sent += int64(n)
+	v.ticket.Sent(n)
+}
+
+// Failed implements forward.StatsRecorder.
+func (v *viewerRequest) Failed() {
+	v.hasFailed = true
+	v.ticket.Failed()
 }
 
 // An uncachedTransport is the http.RoundTripper for uncached requests. It inspects each response: those to unsafe
@@ -69,6 +82,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	}
 	if res.StatusCode == http.StatusPartialContent && req.Method == http.MethodGet && req.Header["Range"] == nil {
 		originbody.File{NewRequest: func() *http.Request { return req }, Send: c.sendForSlice}.Complete(res)
+	}
+	if c.sharing.IsForOneViewer(v.key, v.req.URL.Path) { // for other edges and caches
+		cachecontrol.MarkPrivate(res.Header)
 	}
 	v.trackUnstoredPlaylist(res)
 	v.status.fwdStatus = res.StatusCode

@@ -71,6 +71,7 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, was *object) []keys.RequestTarget {
 	now, name, host := time.Now(), m.streamName(), m.key().Host()
 	ch := c.live.Streams.Update(name, info, now)
+	c.sharing.NoteURIs(m.key(), keys.PathOf(m.Path), info.Segments)
 	since := info.ValidSince(now)
 	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
 		since = time.Time{}

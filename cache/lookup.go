@@ -195,6 +195,8 @@ func (v *viewerRequest) canStandIn(f *lookupResult, d rules.RequestDirectives, n
 	return max(u.Memory, u.Disk) >= m.Size && m.Verdict.CanServeOnError(m.age(now), true)
 }
 
+func (c *Cache) noteSilence() { c.silentUntil.Store(time.Now().Add(silenceTTL).UnixNano()) }
+
 // isUpstreamSilent reports whether a request has recently waited staleWait in vain, with no response since.
 func (c *Cache) isUpstreamSilent(now time.Time) bool { return now.UnixNano() < c.silentUntil.Load() }
 

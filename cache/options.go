@@ -161,6 +161,7 @@ func (c *Cache) Change(fs *flag.FlagSet) {
 	o := c.opt
 	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
 	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
+	defer c.offload.Reset()
 	o.rules = httprule.Of(fs)
 	c.reloaded.Store(&o)
 }

@@ -43,8 +43,31 @@ func (c *Cache) keysWith(unkeyed proxy.QueryFilter) keys.Config {
 	return config
 }
 
-// KeyOf returns the cache key of a request.
-func (c *Cache) KeyOf(req *http.Request) keys.Key { return c.keys.Of(req) }
+// KeyOf returns the cache key of a request, with the ignored parameters if the origin is known to need them.
+func (c *Cache) KeyOf(req *http.Request) keys.Key {
+	k, o := c.keys.Of(req), c.optionsOf(req.URL.Path)
+	switch {
+	case o.effectOn(req) != noEffect:
+		return c.checkedKeys(o).Of(req)
+	case c.sharing.NeedsQuery(k, req.URL.Path, time.Now()):
+		return c.fullKeyOf(req)
+	}
+	return k
+}
+
+// Explain says in sentences how the origin's checks affect a request, as far as rules and responses have shown. isCached
+// is false if each viewer's request is proxied.
+func (c *Cache) Explain(req *http.Request) (learned []string, isCached bool) {
+	switch effect := c.optionsOf(req.URL.Path).effectOn(req); {
+	case effect == proxiedForViewer:
+		return nil, false
+	case effect == sharedAfterCheck && c.checker.IsListed(c.KeyOf(req).ID):
+		return []string{"a manifest lists this file, so a verdict can cover its rendition"}, true
+	case effect == sharedAfterCheck:
+		return []string{"no known manifest lists this file, so it needs a verdict of its own"}, true
+	}
+	return c.sharing.Describe(&c.newFillRequest(req).Request), true
+}
 
 // isOutdatedByRule reports whether a reload has removed or shortened the ttl that keeps an object fresh. ttl is the
 // current one, or 0 if there is none.

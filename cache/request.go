@@ -30,6 +30,9 @@ type viewerRequest struct {
 	status cacheStatus
 	grant  *cors.Grant // for the response from an object; may be nil
 
+	sent      int64 // body bytes
+	hasFailed bool  // the response has an error status
+
 	sharedKey keys.Key
 	key       keys.Key // sharedKey, or the full key after addQuery
 	byteRange live.RangeRequest
@@ -63,6 +66,7 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	v.key = v.sharedKey
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
+		defer v.measureOffload()
 		v.serveGet()
 	case req.Method == http.MethodOptions && v.servePreflight():
 	default:
@@ -135,6 +139,10 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		o.Invalidate() // current viewers keep it; this one starts a new fill at the live edge
 		return false
 	}
+	if o != nil && c.lacksCookie(m) {
+		o.Invalidate()
+		return false
+	}
 	isStalePlaylist := f.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && c.hasMediaRules(m.Class)
 	switch {
 	case o != nil && f.usability != rules.Usable && m.isThrottled(now):
@@ -151,7 +159,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		return true
 	}
 	why := forwardReason(o, m, c.store.table.variants(q.key.ID))
-	isUncacheable := f.uncacheableUntil.After(now) || o == nil && v.claim == nil && c.sharing.IsPrivate(v.key, q.path)
+	isUncacheable := f.uncacheableUntil.After(now) || o == nil && v.isPresumedPrivate()
 	if reason := v.bypassReason(o, d, isUncacheable, why); reason != "" {
 		v.forward(reason, nil)
 		return true
@@ -163,6 +171,12 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 		return v.serveHit(o, m, rules.StaleWhileRevalidate, now)
 	}
 	return v.serveMiss(o, m, why, time.After(staleWait))
+}
+
+// isPresumedPrivate reports whether earlier fills suggest that the response would be for this viewer only.
+func (v *viewerRequest) isPresumedPrivate() bool {
+	known, path := v.c.sharing, v.req.URL.Path
+	return v.claim == nil && (known.IsPrivate(v.key, path) || known.IsForOneViewer(v.key, path))
 }
 
 // serveHit serves a usable object, and revalidates it in the background if it is stale. It returns false if the object
@@ -231,7 +245,7 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 	case waitTimedOut:
 		v.hasWaited = true
 		if !m.Class.IsLive() { // canStandIn may no longer hold
-			c.silentUntil.Store(time.Now().Add(silenceTTL).UnixNano())
+			c.noteSilence()
 			return false
 		}
 		v.status = cacheStatus{hit: true, stale: true}

@@ -35,6 +35,11 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 	if v.claim != nil && !v.admit(m) {
 		return true
 	}
+	if v.c.mayLackTokens(m, v.key, v.req.URL.RawQuery) {
+		if next := v.compareManifest(m); next != shareResponse {
+			return next == probeServed
+		}
+	}
 	if v.status.stale && !v.mayContinue(m, now) {
 		v.status = cacheStatus{fwd: "stale"}
 		v.fail(&proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
@@ -206,7 +211,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	}
 	proxy.CountDelivery(v.ticket, delivery)
 	if b.code >= http.StatusBadRequest {
-		v.ticket.Failed()
+		v.Failed()
 	}
 	h := v.w.Header()
 	v.c.setCommonHeader(h, m)

@@ -57,6 +57,7 @@ func (w *bodyWriter) writeResult(p *store.ReadResult) error {
 	}
 	for left := p.N; left > 0; {
 		n, err := w.write(p, p.N-left, min(left, maxWrite))
+		w.sent += n
 		w.c.metrics.countSent(w.ticket, n, w.object.TakeFilled(), w.object.meta.Load().Status >= http.StatusBadRequest)
 		if err != nil {
 			return err

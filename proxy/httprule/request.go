@@ -14,6 +14,11 @@ import (
 
 // This file has the options that concern the viewer's request: credential and drop-request-header.
 
+// SelectingParameters are the query parameters that are known not to be credentials. An origin may check any other.
+var SelectingParameters = proxy.QueryFilter{
+	"_hls_*", "v", "ver", "version", "rev", "m", "start", "end", "lang", "quality", "format", "width", "height",
+}
+
 // noCredential is the value of credential that cancels inherited ones.
 const noCredential = "off"
 

@@ -11,21 +11,16 @@ import (
 
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/httprule"
 	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
 // This file decides which other viewers may have the response to a Request.
 
-// selectingParameters are the query parameters that are known not to be credentials. An origin may check any other.
-var selectingParameters = proxy.QueryFilter{
-	"_hls_*", "v", "ver", "version", "rev", "m", "start", "end", "lang", "quality", "format", "width", "height",
-}
-
 // CredentialsIn returns the parameters of a query that the origin may check.
-func CredentialsIn(query string) string { return selectingParameters.Strip(query) }
+func CredentialsIn(query string) string { return httprule.SelectingParameters.Strip(query) }
 
 // MayHaveCredential reports whether a query has a parameter that the origin may check.
 func MayHaveCredential(query string) bool { return CredentialsIn(query) != "" }
@@ -98,7 +93,7 @@ func (r *Request) unkeyedParameters() []string {
 	if r.Key.Query == keyed {
 		return nil
 	}
-	return slices.DeleteFunc(strings.Split(selectingParameters.Strip(r.Key.Query), "&"), func(pair string) bool {
+	return slices.DeleteFunc(strings.Split(CredentialsIn(r.Key.Query), "&"), func(pair string) bool {
 		return !strings.Contains(pair, "=") || slices.Contains(strings.Split(keyed, "&"), pair)
 	})
 }

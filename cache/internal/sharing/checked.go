@@ -59,6 +59,9 @@ var trackingParameters = proxy.QueryFilter{
 	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl", "_",
 }
 
+// IsTracking reports whether a parameter, as name=value, is one of those.
+func IsTracking(pair string) bool { return trackingParameters.Has(pair) }
+
 // Credentials returns all that a checked request tells the origin about its viewer, apart from the address.
 func (r *Request) Credentials() string {
 	var b strings.Builder
@@ -84,8 +87,7 @@ func (r *Request) WithoutCredentials() Request {
 
 // mayIdentify reports whether a header of a checked request may be a credential.
 func (r *Request) mayIdentify(name string) bool {
-	isUnknown := isUnknownHeader(name) && name != "Referer" && name != CheckedHeader
-	return isUnknown || name == "Cookie" || slices.Contains(r.declared.Headers, name)
+	return IsCustomHeader(name) || name == "Cookie" || slices.Contains(r.declared.Headers, name)
 }
 
 // RemoveCredentials removes the headers of a response that are for the viewer of a checked request.

@@ -117,6 +117,11 @@ func isUnknownHeader(name string) bool {
 		!strings.HasPrefix(name, "Sec-")
 }
 
+// IsCustomHeader reports whether a request header is Authorization, or one that only the origin may understand.
+func IsCustomHeader(name string) bool {
+	return isUnknownHeader(name) && mayMatter(name) && name != CheckedHeader
+}
+
 // classifyHeaders removes from r.Header the headers that are not forwarded by default, and records which of them
 // a retry may add.
 func (r *Request) classifyHeaders() {

@@ -95,6 +95,10 @@ type Memory struct {
 	queryUntil *hashlru.Map[string, time.Time] // by keys.Key.Stream of a shared key
 	probedAt   *hashlru.Map[string, time.Time] // likewise; the last probe with parameters
 	refused    *hashlru.Map[refusedViewer, refusal]
+
+	manifests   *hashlru.Map[string, manifestRecord] // by keys.Key.Stream
+	folders     *hashlru.Map[string, folder]
+	comparisons *hashlru.Map[comparisonKey, comparisonState]
 }
 
 // NewMemory returns an empty Memory.
@@ -102,7 +106,8 @@ func NewMemory() *Memory {
 	return &Memory{
 		groups: hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
-		probedAt: hashlru.New[string, time.Time](maxFiles),
+		probedAt: hashlru.New[string, time.Time](maxFiles), manifests: hashlru.New[string, manifestRecord](maxFiles),
+		folders: hashlru.New[string, folder](maxGroups), comparisons: hashlru.New[comparisonKey, comparisonState](maxRefused),
 	}
 }
 
@@ -313,7 +318,24 @@ func (m *Memory) RecordVainPrefetch(r *Request) {
 func (m *Memory) CanPrefetch(r *Request) bool {
 	g, now := m.group(r.Key, r.Path), time.Now()
 	needsViewer := len(r.extra) > 0 || r.CanAddQuery() && m.NeedsQuery(r.Key, r.Path, now)
-	return !needsViewer && !g.private.isPresumed(now) && !g.vainPrefetches.isPresumed(now)
+	isPersonal := m.HasSessions(r.Key, r.Path) && (MayHaveCredential(r.keyedQuery()) || WithoutSession(r.Path) != r.Path)
+	return !needsViewer && !isPersonal && !g.private.isPresumed(now) && !g.vainPrefetches.isPresumed(now)
+}
+
+// Describe says what is known about the file of r, for operators. It has names, but no values.
+func (m *Memory) Describe(r *Request) (facts []string) {
+	add := func(isKnown bool, fact string) {
+		if isKnown {
+			facts = append(facts, fact)
+		}
+	}
+	add(m.NeedsQuery(r.Key, r.Path, time.Now()), "the origin needs the parameters of -cache.ignore-query")
+	add(len(r.extra) > 0, "the origin needs these headers: "+strings.Join(r.extra, ", "))
+	add(m.IsPrivate(r.Key, r.Path), "the origin marks such files private, so each viewer's request is proxied")
+	add(m.IsForOneViewer(r.Key, r.Path), "the manifest opens a session, so each viewer's request is proxied")
+	add(m.IsPublic(r.Key, r.Path), "the origin serves such files without credentials")
+	add(r.Class == media.Segment && !m.CanPrefetch(r), "such files are not prefetched")
+	return facts
 }
 
 func (r *Request) viewer() refusedViewer {

@@ -50,15 +50,16 @@ type Request struct {
 
 	declared *httprule.Credentials // see NewCheckedRequest
 
-	isMedia     bool        // the media rules apply
-	identity    string      // the Authorization and Cookie values that are always sent
-	credentials []string    // names of the credential headers that are always sent
-	extra       []string    // names of the headers added after a denial; the response varies by them
-	withheld    http.Header // headers that a repeat can add
-	isRepeat    bool        // it follows a denial
-	isDoubted   bool        // see Memory.Prepare
-	hasSkipped  bool        // it has taken several steps at once
-	hasHidden   bool        // the viewer sent headers that a fill never forwards
+	isMedia        bool        // the media rules apply
+	identity       string      // the Authorization and Cookie values that are always sent
+	credentials    []string    // names of the credential headers that are always sent
+	extra          []string    // names of the headers added after a denial; the response varies by them
+	withheld       http.Header // headers that a repeat can add
+	mayOpenSession bool        // the last fill of this manifest seemed to
+	isRepeat       bool        // it follows a denial
+	isDoubted      bool        // see Memory.Prepare
+	hasSkipped     bool        // it has taken several steps at once
+	hasHidden      bool        // the viewer sent headers that a fill never forwards
 }
 
 // An Edge describes the cache that makes a Request.
@@ -101,6 +102,10 @@ func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
 		required = m.requiredFor(&r).names
 	}
 	r.addHeaders(required)
+	if r.Class != media.Segment {
+		last, _ := m.manifests.Get(r.Key.Stream())
+		r.mayOpenSession = last.audience != Everyone
+	}
 	return r
 }
 
@@ -153,6 +158,9 @@ func (r *Request) CanUsePeer() bool {
 	if r.IsChecked() { // an edge without the rule would send such a header, and share the response
 		return r.isMedia || !slices.ContainsFunc(slices.Collect(maps.Keys(r.Header)), r.mayIdentify)
 	}
+	if r.Class.IsManifest() && r.IsForLeader() { // the origin may bind a session to the address of the edge
+		return false
+	}
 	return r.IsPublic() && !r.HasFullKey && r.Class != media.EncryptionKey
 }
 
@@ -164,10 +172,9 @@ func (r *Request) keyedQuery() string {
 
 // IsForLeader reports whether the request may have a credential, and so goes with its leader's address. Such a request
 // is not repeated unchanged for that viewer, since the credential may be valid only once.
-func (r *Request) IsForLeader() bool {
-	if r.IsChecked() {
-		return true
-	}
+func (r *Request) IsForLeader() bool { return r.IsChecked() || r.mayOpenSession || r.hasCredential() }
+
+func (r *Request) hasCredential() bool {
 	hasHeader := slices.ContainsFunc(r.extra, func(name string) bool {
 		return IsCredential(name) && r.Header[name] != nil
 	})

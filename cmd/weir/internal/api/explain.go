@@ -30,6 +30,9 @@ type Explanation struct {
 	CacheKey    string               `json:"cache_key,omitempty"`
 	Unkeyed     []string             `json:"unkeyed,omitempty"` // parameters that only the origin gets
 	Ignored     []string             `json:"ignored,omitempty"` // parameters that the cache removes
+
+	OriginChecks []string `json:"origin_checks,omitempty"` // the values of the rule option credential
+	Learned      []string `json:"learned,omitempty"`       // from the origin's responses
 }
 
 // An explainer works out an Explanation.
@@ -55,6 +58,10 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 		e.explainRTMP()
 	default:
 		e.explainRTSP()
+	}
+	path := cmp.Or(e.Stream, e.Path)
+	if declared := s.cfg.Rules().AppendMatches(nil, path).Credentials(); declared != nil && len(e.Origins) > 0 {
+		e.OriginChecks = declared.Values()
 	}
 	return e.Explanation, nil
 }
@@ -198,15 +205,25 @@ func (e *explainer) explainFile(mode string) {
 	case hasTTL && ttl == 0:
 		e.Reason += "; ttl=0 bypasses the cache"
 	default:
-		e.explainKey(e.part("cache").(*cache.Cache).KeyOf(e.req))
+		e.explainCache(e.part("cache").(*cache.Cache))
 	}
+}
+
+func (e *explainer) explainCache(c *cache.Cache) {
+	learned, isCached := c.Explain(e.req)
+	if !isCached {
+		e.Reason += "; with the option credential, manifests and keys are fetched for each viewer"
+		return
+	}
+	e.Learned = learned
+	e.explainKey(c.KeyOf(e.req))
 }
 
 func (e *explainer) explainKey(k keys.Key) {
 	name, query, hasQuery := strings.Cut(keys.Display(k.ID), "?")
 	keyed, sent := strings.Split(query, "&"), strings.Split(k.Query, "&")
 	for parameter := range strings.SplitSeq(e.req.URL.RawQuery, "&") {
-		switch name, _, _ := strings.Cut(parameter, "="); {
+		switch name, _, _ := strings.Cut(mask(parameter), "="); {
 		case parameter == "" || slices.Contains(keyed, parameter):
 		case slices.Contains(sent, parameter):
 			e.Unkeyed = append(e.Unkeyed, name)
@@ -215,9 +232,7 @@ func (e *explainer) explainKey(k keys.Key) {
 		}
 	}
 	for i, parameter := range keyed {
-		if name, _, _ := strings.Cut(parameter, "="); secretParameters.Has(name) {
-			keyed[i] = name + "=***"
-		}
+		keyed[i] = mask(parameter)
 	}
 	e.CacheKey = name
 	if hasQuery {
@@ -225,5 +240,14 @@ func (e *explainer) explainKey(k keys.Key) {
 	}
 }
 
-// secretParameters are the query parameters whose values an Explanation leaves out.
-var secretParameters = append(proxy.QueryFilter{"x-amz-*", "x-goog-*", "md5", "pass*"}, keys.DefaultIgnore...)
+// mask hides the value of a parameter that may be a credential. Without a value, its name may be one.
+func mask(parameter string) string {
+	name, value, _ := strings.Cut(parameter, "=")
+	switch {
+	case parameter == "" || httprule.SelectingParameters.Has(name):
+		return parameter
+	case strings.Trim(value, "=") == "":
+		return "***"
+	}
+	return name + "=***"
+}

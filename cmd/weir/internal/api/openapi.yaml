@@ -1149,9 +1149,11 @@ components:
               pool: {type: string, description: The path prefix of its pool. Absent for a source.}
               state: *text
               backup: {type: boolean}
-        cache_key: {type: string, description: Absent if the cache is not used. Known tokens are masked.}
+        cache_key: {type: string, description: Absent if the cache is not used. Possible credentials are masked.}
         unkeyed: {type: array, items: *text, description: Parameters that are sent to the origin but not in the key.}
         ignored: {type: array, items: *text, description: Parameters that -cache.ignore-query removes.}
+        origin_checks: {type: array, items: *text, description: The values of the rule option credential.}
+        learned: {type: array, items: *text, description: What the origin's responses have shown the cache.}
     Setting:
       type: object
       required: [name, value]

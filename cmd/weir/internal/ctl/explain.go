@@ -64,6 +64,9 @@ func printExplanation(w io.Writer, e *api.Explanation) {
 		}
 	}
 	line("credentials", cmp.Or(strings.Join(e.Credentials, " or "), "none"))
+	for _, name := range e.OriginChecks {
+		line("credential", name+" (the origin checks it for each viewer)")
+	}
 	for _, o := range e.Origins {
 		label := "origin"
 		if o.IsBackup {
@@ -74,4 +77,7 @@ func printExplanation(w io.Writer, e *api.Explanation) {
 	line("cache key", e.CacheKey)
 	line("unkeyed", strings.Join(e.Unkeyed, ", "))
 	line("ignored", strings.Join(e.Ignored, ", "))
+	for _, fact := range e.Learned {
+		line("learned", fact)
+	}
 }

@@ -1,0 +1,219 @@
+// Package offload notices streams whose viewers hardly share the media, and finds what differs between their requests.
+//
+// A low hit ratio alone proves nothing, since viewers of a library watch different things. A stream is therefore
+// measured only from when one of its files is fetched a second time.
+package offload
+
+import (
+	"hash/maphash"
+	"maps"
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+	"unicode"
+
+	"weir/cache/internal/sharing"
+	"weir/proxy/hashlru"
+)
+
+const (
+	// MaxStreams bounds the streams that are measured, and so the alerts.
+	MaxStreams = 64
+	// maxFiles bounds the files whose last fetch is remembered, and the folders that are known to have a manifest.
+	maxFiles = 8192
+	// maxTraits and maxName bound the number and the names of a request's traits, and maxPath its host and path.
+	maxTraits, maxName, maxPath = 24, 48, 1024
+
+	// Window is how long a stream is measured at a time, and how long its alert outlasts the cause.
+	Window = 5 * time.Minute
+)
+
+// A Fetch is a media response that has come from upstream for one viewer.
+type Fetch struct {
+	Host    string // of the cache key
+	Request *http.Request
+	Client  netip.Addr
+	Header  http.Header // of the response
+	Bytes   int64       // sent to the viewer
+	Size    int64       // of the file
+
+	HasSessions bool     // see sharing.Memory.HasSessions
+	Declared    []string // the values of the option credential
+}
+
+// A traitKind says where in a request a trait is.
+type traitKind uint8
+
+const (
+	inPath traitKind = iota
+	inQuery
+	inCookie
+	inHeader
+)
+
+// A trait is a part of a request in which viewers may differ.
+type trait struct {
+	kind traitKind
+	name string // empty if the name itself may be a secret
+}
+
+// A fetchRecord has only hashes of what the viewer has sent.
+type fetchRecord struct {
+	at     time.Time
+	client netip.Addr
+	size   int64
+	etag   uint64
+	traits map[trait]uint64
+}
+
+type folder struct{ host, path string }
+
+// A Monitor measures the streams of one cache. It is safe for concurrent use.
+type Monitor struct {
+	seed        maphash.Seed
+	manifests   *hashlru.Map[folder, struct{}]
+	files       *hashlru.Map[string, fetchRecord]
+	isMeasuring atomic.Bool // spares the hits of a healthy cache the lock
+
+	mu      sync.RWMutex
+	streams map[folder]*stream
+}
+
+// NewMonitor returns an empty Monitor.
+func NewMonitor() *Monitor {
+	return &Monitor{
+		seed: maphash.MakeSeed(), manifests: hashlru.New[folder, struct{}](maxFiles),
+		files: hashlru.New[string, fetchRecord](maxFiles), streams: map[folder]*stream{},
+	}
+}
+
+// NoteManifest records that the origin has a manifest at path.
+func (m *Monitor) NoteManifest(host, path string) {
+	m.manifests.Add(folder{host, path[:strings.LastIndexByte(path, '/')+1]}, struct{}{})
+}
+
+// folderOf returns the folder of a file's manifest, or the one above if that has the multivariant playlist.
+func (m *Monitor) folderOf(host, path string) folder {
+	dirs := slices.Collect(sharing.Folders(path))
+	hasManifest := func(dir string) bool {
+		_, ok := m.manifests.Get(folder{host, dir})
+		return ok
+	}
+	i := max(0, slices.IndexFunc(dirs, hasManifest))
+	if i+2 < len(dirs) && hasManifest(dirs[i+1]) {
+		i++
+	}
+	return folder{strings.Clone(host), strings.Clone(dirs[i])}
+}
+
+// CountShared counts media bytes that a viewer has got without a fetch of its own.
+func (m *Monitor) CountShared(host, path string, n int64) {
+	if !m.isMeasuring.Load() {
+		return
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for dir := range sharing.Folders(path) {
+		if s := m.streams[folder{host, dir}]; s != nil {
+			s.shared.Add(n)
+			return
+		}
+	}
+}
+
+// CountFetch counts a fetch, and compares it with the last one of the same file.
+func (m *Monitor) CountFetch(f Fetch) {
+	u := f.Request.URL
+	if len(f.Host)+len(u.Path) > maxPath {
+		return
+	}
+	name := u.Path
+	if f.HasSessions {
+		name = sharing.WithoutSession(name)
+	}
+	now, selectors := m.recordOf(f)
+	id := strings.Join([]string{f.Host, name, selectors, f.Request.Header.Get("Range")}, "\n")
+	last, _ := m.files.Get(id)
+	m.files.Add(id, now)
+	isRepeat := now.at.Sub(last.at) < Window && (now.size == last.size || f.HasSessions)
+	if !isRepeat && !m.isMeasuring.Load() {
+		return
+	}
+	at := m.folderOf(f.Host, u.Path)
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	s := m.streams[at]
+	if s == nil && isRepeat {
+		s = m.addStream(at)
+	}
+	if s == nil {
+		return
+	}
+	s.countFetch(f)
+	if isRepeat {
+		s.countRepeat(f, last, now)
+	}
+}
+
+// addStream returns nil if all measured streams are in use. m.mu must be held.
+func (m *Monitor) addStream(at folder) *stream {
+	if m.removeIdle(); len(m.streams) >= MaxStreams {
+		return nil
+	}
+	m.streams[at] = &stream{folder: at}
+	m.isMeasuring.Store(true)
+	return m.streams[at]
+}
+
+func (m *Monitor) removeIdle() {
+	maps.DeleteFunc(m.streams, func(_ folder, s *stream) bool { return time.Since(s.repeatedAt) >= Window })
+	m.isMeasuring.Store(len(m.streams) > 0)
+}
+
+// Reset forgets the measurements, as after a change of the rules.
+func (m *Monitor) Reset() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	clear(m.streams)
+}
+
+// recordOf also returns the parameters that are known to select the media.
+func (m *Monitor) recordOf(f Fetch) (r fetchRecord, selectors string) {
+	r = fetchRecord{time.Now(), f.Client, f.Size, maphash.String(m.seed, f.Header.Get("Etag")), map[trait]uint64{}}
+	add := func(kind traitKind, name, value string) {
+		if value == "" || len(name) > maxName || strings.ContainsFunc(name, isUnusual) {
+			name, value = "", name+value
+		}
+		if len(r.traits) < maxTraits {
+			r.traits[trait{kind, strings.Clone(name)}] += maphash.String(m.seed, value)
+		}
+	}
+	add(inPath, "", f.Request.URL.Path)
+	for pair := range strings.SplitSeq(f.Request.URL.RawQuery, "&") {
+		switch name, value, _ := strings.Cut(pair, "="); {
+		case !sharing.MayHaveCredential(pair):
+			selectors += pair + "&"
+		case !sharing.IsTracking(pair):
+			add(inQuery, name, strings.TrimLeft(value, "=")) // a bare token may end in the padding of base64
+		}
+	}
+	for name, values := range f.Request.Header {
+		if sharing.IsCustomHeader(name) || name == "User-Agent" || name == "Referer" {
+			add(inHeader, name, strings.Join(values, ","))
+		}
+	}
+	for _, c := range f.Request.Cookies() {
+		add(inCookie, c.Name, c.Value)
+	}
+	return r, selectors
+}
+
+// isUnusual reports whether a character of a name would need quoting in a rule or a shell.
+func isUnusual(r rune) bool {
+	isAlphanumeric := r < unicode.MaxASCII && (unicode.IsLetter(r) || unicode.IsDigit(r))
+	return !isAlphanumeric && !strings.ContainsRune("_-.", r)
+}

@@ -1,0 +1,111 @@
+package cache
+
+import (
+	"context"
+	"maps"
+	"net/http"
+	"strings"
+	"time"
+
+	"weir/cache/internal/sharing"
+	"weir/cache/keys"
+	"weir/proxy/cachecontrol"
+	"weir/proxy/forward"
+	"weir/proxy/manifest"
+)
+
+// This file keeps viewers from sharing a manifest that the origin makes for each of them; see package sharing.
+
+// finishIfPersonal ends the fill of a manifest that opens a session, and reports whether it did.
+func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
+	a := t.request
+	if t.playlist == nil || !m.Verdict.Store || t.result.needsQuery {
+		return false
+	}
+	m.SetsCookie = t.res.Header["Set-Cookie"] != nil
+	if m.HasRuleTTL && !m.SetsCookie {
+		return false
+	}
+	text, _ := manifest.Decode(t.data, m.Header.Get("Content-Encoding"))
+	audience := t.c.sharing.AudienceOf(&a.Request, sharing.Manifest{Header: t.res.Header, Text: text, Summary: t.playlist})
+	if audience == sharing.Everyone {
+		return false
+	}
+	if t.cached != nil {
+		t.cached.Invalidate()
+	}
+	if !a.IsForLeader() { // the session has the edge's address
+		t.finish(outcomeRetry, nil)
+		return true
+	}
+	cachecontrol.MarkPrivate(t.res.Header)
+	t.result.isForLeader = true
+	t.handToLeader()
+	return true
+}
+
+// lacksCookie reports whether m is a manifest without the cookie that its segments have turned out to need.
+func (c *Cache) lacksCookie(m *objectMetadata) bool {
+	return m.SetsCookie && c.sharing.MayNeedCookie(m.key(), keys.PathOf(m.Path))
+}
+
+func (m *objectMetadata) sharedWith(k keys.Key, query string) sharing.SharedManifest {
+	return sharing.SharedManifest{Key: k, Path: keys.PathOf(m.Path), Query: query, Header: m.Header}
+}
+
+// mayLackTokens reports whether m is a manifest into which the origin may have put tokens of the query, had it got
+// them. k is the key of that query.
+func (c *Cache) mayLackTokens(m *objectMetadata, k keys.Key, query string) bool {
+	if query == k.Query || !m.Class.IsManifest() || m.Status != http.StatusOK {
+		return false
+	}
+	return !c.sharing.IgnoresTokens(m.sharedWith(k, query))
+}
+
+// compareManifest decides whether a viewer with tokens gets m. One viewer's own request shows that for all.
+func (v *viewerRequest) compareManifest(m *objectMetadata) probeResult {
+	if v.c.sharing.NeedsQuery(v.key, v.req.URL.Path, time.Now()) {
+		v.addQuery()
+		return repeatLookup
+	}
+	if v.req.Method != http.MethodGet || v.isOnlyIfCached() || v.c.isUpstreamSilent(time.Now()) {
+		return shareResponse
+	}
+	comparison, pending := v.c.sharing.Compare(m.sharedWith(v.key, v.req.URL.RawQuery))
+	switch {
+	case comparison != nil:
+		return v.compareOwn(comparison, m)
+	case !v.hasAwaitedProbe:
+		v.awaitProbe(pending)
+		return repeatLookup
+	}
+	v.forward("request", nil)
+	return probeServed
+}
+
+// compareOwn sends the viewer's own request. If the origin fails, or takes much longer than for m, m stands in.
+func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMetadata) probeResult {
+	defer comparison.Fail()
+	ctx, cancel := context.WithCancel(context.WithoutCancel(v.req.Context())) // other viewers wait for the result
+	defer cancel()
+	timer := time.AfterFunc(staleWait+2*m.Answered.Sub(m.Asked), func() {
+		v.c.noteSilence()
+		cancel()
+	})
+	req := forward.Request(v.req, v.c.id).WithContext(ctx)
+	maps.DeleteFunc(req.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, "If-") })
+	v.attempts.Reserve(0)
+	res, err := v.c.roundTrip(req, &v.attempts)
+	timer.Stop()
+	if err != nil || sharing.IsFailure(res) {
+		closeBody(res)
+		return shareResponse
+	}
+	_, text := v.peekManifest(res)
+	if comparison.End(text, res.Header["Set-Cookie"] != nil && !m.SetsCookie) {
+		closeBody(res)
+		return shareResponse
+	}
+	v.forward("request", res)
+	return probeServed
+}
