@@ -138,6 +138,9 @@ func (t *fillResponse) isContinuous() bool {
 func (t *fillResponse) bypassIfForEdge() bool {
 	a := t.request
 	if a.IsChecked() {
+		if cachecontrol.Has(t.res.Header, "no-store") {
+			t.c.sharing.RecordUnstorable(&a.Request)
+		}
 		return false
 	}
 	if a.IsFromPeer || !sharing.ForbidsSharing(a.Class, t.res) { // a peer decides for its own viewers

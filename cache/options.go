@@ -162,6 +162,7 @@ func (c *Cache) Change(fs *flag.FlagSet) {
 	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
 	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
 	defer c.offload.Reset()
+	defer c.store.table.removeExpired(time.Now().Add(uncacheableTTL)) // a new rule may make those keys cacheable
 	o.rules = httprule.Of(fs)
 	c.reloaded.Store(&o)
 }

@@ -19,7 +19,7 @@ import (
 // finishIfPersonal ends the fill of a manifest that opens a session, and reports whether it did.
 func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
 	a := t.request
-	if t.playlist == nil || !m.Verdict.Store || t.result.needsQuery {
+	if t.playlist == nil || t.result.needsQuery {
 		return false
 	}
 	m.SetsCookie = t.res.Header["Set-Cookie"] != nil
@@ -28,7 +28,7 @@ func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
 	}
 	text, _ := manifest.Decode(t.data, m.Header.Get("Content-Encoding"))
 	audience := t.c.sharing.AudienceOf(&a.Request, sharing.Manifest{Header: t.res.Header, Text: text, Summary: t.playlist})
-	if audience == sharing.Everyone {
+	if audience == sharing.Everyone || !m.Verdict.Store {
 		return false
 	}
 	if t.cached != nil {

@@ -176,7 +176,10 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 // isPresumedPrivate reports whether earlier fills suggest that the response would be for this viewer only.
 func (v *viewerRequest) isPresumedPrivate() bool {
 	known, path := v.c.sharing, v.req.URL.Path
-	return v.claim == nil && (known.IsPrivate(v.key, path) || known.IsForOneViewer(v.key, path))
+	if v.claim != nil {
+		return known.IsUnstorable(v.key, path)
+	}
+	return known.IsPrivate(v.key, path) || known.IsForOneViewer(v.key, path)
 }
 
 // serveHit serves a usable object, and revalidates it in the background if it is stale. It returns false if the object

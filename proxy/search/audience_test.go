@@ -2,6 +2,7 @@ package search_test
 
 import (
 	"bytes"
+	"cmp"
 	"compress/gzip"
 	"fmt"
 	"io"
@@ -11,6 +12,7 @@ import (
 	"net/netip"
 	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -43,14 +45,38 @@ const (
 	byAddress      check = "address"
 )
 
+// A sessionKind is how the multivariant playlist gives each viewer a session. Most are named after a server.
+type sessionKind string
+
+const (
+	noSessions sessionKind = ""
+	restreamer sessionKind = "Restreamer" // private; ?session, for playlists
+	mediaMTX   sessionKind = "MediaMTX"   // private; ?session, for all files and one address
+	srs        sessionKind = "SRS"        // ?hls_ctx, which segments have but do not need
+	go2rtc     sessionKind = "go2rtc"     // ?id; a request for a segment consumes it
+	wowza      sessionKind = "Wowza"      // in the file names
+	inCookie   sessionKind = "cookie"
+)
+
+// sessionCredentials has the value of the option credential for each kind.
+var sessionCredentials = map[sessionKind]string{
+	restreamer: "session", mediaMTX: "session", srs: "hls_ctx", go2rtc: "id", inCookie: "cookie:pass",
+}
+
+// sessionID matches a session, which ends in its client's address.
+var sessionID = regexp.MustCompile(`_w\d+_([\d.]*)_`)
+
 // A policy says how all origins of a site respond.
 type policy struct {
 	Check                    check
 	OnManifests, OnSegments  bool
 	Denial                   string // a status, or "bucket" for an object store's 403
 	AdmitsEdge               bool   // by its own address
-	Sessions                 bool   // the multivariant playlist is private, and opens a session
-	Redirects                bool   // segments come from a file server that says public
+	Sessions                 sessionKind
+	PassesOn                 bool // players send a parameter only for the first playlist, and manifests pass it on
+	HasPreview               bool // anyone gets the first segments
+	IgnoresRange             bool
+	Redirects                bool // segments come from a file server that says public
 	CacheControl             string
 	Validators, Gzip, IsLive bool
 	Delay                    time.Duration
@@ -64,7 +90,7 @@ func drawPolicy(r *rand.Rand) policy {
 	p := policy{
 		Check: pick(r, noCheck, byToken, byToken, byKey, byCookie, byPassword, byTokenHeader, byCustomHeader,
 			byAddress),
-		Denial: pick(r, "401", "403", "403", "404", "bucket"), AdmitsEdge: r.IntN(3) > 0, Sessions: r.IntN(6) == 0,
+		Denial: pick(r, "401", "403", "403", "404", "bucket"), AdmitsEdge: r.IntN(3) > 0,
 		CacheControl: pick(r, "", "", "max-age=600", "max-age=600, must-revalidate", "no-cache", "private", "no-store",
 			"public, max-age=600"),
 		Redirects: r.IntN(5) == 0, Validators: r.IntN(3) > 0, Gzip: r.IntN(2) == 0, IsLive: r.IntN(2) == 0,
@@ -73,7 +99,11 @@ func drawPolicy(r *rand.Rand) policy {
 	scope := r.IntN(3)
 	p.OnManifests, p.OnSegments = scope != 0, scope != 1
 	p.Holders = pick(r, 1, p.Origins, p.Origins)
-	p.Validators = p.Validators || p.CacheControl == "no-cache" // otherwise a prefetched segment is of no use
+	p.PassesOn, p.HasPreview, p.IgnoresRange = r.IntN(2) == 0, r.IntN(4) == 0, r.IntN(4) == 0
+	if r.IntN(5) < 2 {
+		p.Sessions = pick(r, restreamer, mediaMTX, srs, go2rtc, wowza, inCookie)
+		p.CacheControl = strings.TrimPrefix(p.CacheControl, "public, ")
+	}
 	// If a denial looks like a missing file, the edge has no sign that its address is the cause, and too few attempts
 	// to try a viewer's credential at every origin of a large pool.
 	if p.Denial == "404" || p.Denial == "bucket" {
@@ -124,6 +154,7 @@ type site struct {
 	mu              sync.Mutex
 	requests, bytes int
 	sessions        int
+	prefetched      string // a segment of a session that its viewer has not requested
 	misdirected     string // a credential that the file server has received
 }
 
@@ -140,9 +171,27 @@ func (s *site) isOut(n int, at time.Duration) bool {
 	return at >= s.FailsAt && at < s.FailsAt+s.FailsFor && (s.FailsEverywhere || n == s.Origins-1)
 }
 
+// hasSession reports whether a request has the session that it needs.
+func (s *site) hasSession(req *http.Request) bool {
+	isOpen := path.Ext(req.URL.Path) == ".ts" && (s.Sessions == restreamer || s.Sessions == srs)
+	if s.Sessions == noSessions || isOpen || path.Base(req.URL.Path) == "index.m3u8" {
+		return true
+	}
+	id := sessionID.FindStringSubmatch(req.URL.String() + req.Header.Get("Cookie"))
+	return id != nil && (s.Sessions != mediaMTX || id[1] == req.Header.Get("X-Forwarded-For"))
+}
+
+// withoutSession returns the path of a file as it is for all viewers.
+func withoutSession(u *url.URL) string { return sessionID.ReplaceAllString(u.Path, "") }
+
+var previews = regexp.MustCompile(`/([0-2]|9[7-9])\.ts`)
+
 // admits reports whether the origins accept a request at a time.
 func (s *site) admits(req *http.Request, at time.Duration) bool {
 	isManifest := path.Ext(req.URL.Path) == ".m3u8"
+	if s.HasPreview && previews.MatchString(withoutSession(req.URL)) {
+		return true
+	}
 	if s.Check == noCheck || isManifest && !s.OnManifests || !isManifest && !s.OnSegments {
 		return true
 	}
@@ -181,6 +230,9 @@ func (s *site) handler(n int) http.HandlerFunc {
 		s.logf("origin %d: %d for %s %s %v", n, res.Code, req.Method, req.URL, req.Header)
 		if req.Method == http.MethodGet && path.Ext(req.URL.Path) == ".ts" {
 			s.bytes += res.Body.Len()
+			if s.Sessions == go2rtc && req.URL.Query().Has("id") && req.Header["X-Forwarded-For"] == nil {
+				s.prefetched = req.URL.String()
+			}
 		}
 	}
 }
@@ -201,7 +253,7 @@ func (s *site) serve(w http.ResponseWriter, req *http.Request, n int) {
 		status(s.Denial)
 	case n < s.Origins-s.Holders:
 		status("404")
-	case s.Sessions && path.Base(req.URL.Path) == "v.m3u8" && !req.URL.Query().Has("session"):
+	case !s.hasSession(req):
 		status("401")
 	case isSegment && s.Redirects:
 		w.Header().Set("Cache-Control", s.CacheControl)
@@ -237,27 +289,40 @@ func (s *site) serveSegment(w http.ResponseWriter, req *http.Request, directives
 		w.Header().Set("Etag", `"1"`)
 	}
 	w.Header().Set("Content-Type", "video/mp2t")
-	http.ServeContent(w, req, "", time.Time{}, bytes.NewReader(segmentAt(req.URL.Path)))
+	if s.IgnoresRange {
+		req = req.Clone(req.Context())
+		req.Header.Del("Range")
+	}
+	http.ServeContent(w, req, "", time.Time{}, bytes.NewReader(segmentAt(withoutSession(req.URL))))
 }
 
-// serveManifest passes the parameter that it has checked on to the URIs.
+// serveManifest passes the parameter that it checks, and the session, on to the URIs.
 func (s *site) serveManifest(w http.ResponseWriter, req *http.Request) {
 	query, directives := url.Values{}, s.CacheControl
-	if name := strings.TrimPrefix(string(s.Check), "?"); s.OnManifests && req.URL.Query().Has(name) {
+	if name := strings.TrimPrefix(string(s.Check), "?"); (s.OnManifests || s.PassesOn) && req.URL.Query().Has(name) {
 		query.Set(name, req.URL.Query().Get(name))
 	}
-	text := "#EXTM3U\n"
-	if path.Base(req.URL.Path) == "index.m3u8" {
-		if s.Sessions {
-			s.mu.Lock()
-			s.sessions++
-			query.Set("session", fmt.Sprint(s.sessions))
-			s.mu.Unlock()
-			directives = "private"
-		}
-		text += "#EXT-X-STREAM-INF:BANDWIDTH=80000\nv.m3u8?" + query.Encode() + "\n"
-	} else {
-		text += s.mediaPlaylist(query.Encode())
+	isIndex, session, prefix := path.Base(req.URL.Path) == "index.m3u8", sessionID.FindString(req.URL.String()), ""
+	if isIndex {
+		s.mu.Lock()
+		s.sessions++
+		session = fmt.Sprintf("_w%d_%s_", s.sessions, req.Header.Get("X-Forwarded-For"))
+		s.mu.Unlock()
+	}
+	switch {
+	case s.Sessions == wowza:
+		prefix = session
+	case s.Sessions == inCookie && isIndex:
+		w.Header().Set("Set-Cookie", "pass="+session)
+	case s.Sessions != noSessions && s.Sessions != inCookie:
+		query.Set(sessionCredentials[s.Sessions], session)
+	}
+	if s.Sessions == mediaMTX || s.Sessions == restreamer && isIndex {
+		directives = "private"
+	}
+	text := "#EXTM3U\n" + s.mediaPlaylist(prefix, query.Encode())
+	if isIndex {
+		text = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=80000\n" + prefix + "v.m3u8?" + query.Encode() + "\n"
 	}
 	if directives != "" {
 		w.Header().Set("Cache-Control", directives)
@@ -275,14 +340,14 @@ func (s *site) serveManifest(w http.ResponseWriter, req *http.Request) {
 // newest returns the number of the last segment of the live stream.
 func (s *site) newest() int { return 100 + int(s.elapsed()/segmentDuration) }
 
-func (s *site) mediaPlaylist(query string) string {
+func (s *site) mediaPlaylist(prefix, query string) string {
 	first, last, end := 0, steps-1, "#EXT-X-ENDLIST\n"
 	if s.IsLive {
 		first, last, end = s.newest()-7, s.newest(), ""
 	}
 	text := fmt.Sprintf("#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
 	for n := first; n <= last; n++ {
-		text += strings.TrimSuffix(fmt.Sprintf("#EXTINF:2,\n%d.ts?%s", n, query), "?") + "\n"
+		text += strings.TrimSuffix(fmt.Sprintf("#EXTINF:2,\n%s%d.ts?%s", prefix, n, query), "?") + "\n"
 	}
 	return text + end
 }
@@ -320,13 +385,17 @@ type play struct {
 	site    *site
 	send    func(*http.Request, netip.Addr) *http.Response
 	fetches []fetch
+	cookie  string // as the origin has set it
 }
+
+var segmentNumber = regexp.MustCompile(`\d+\.ts`)
 
 // run plays the stream. A viewer who gets no playlist guesses the URLs.
 func (p *play) run() {
 	s := p.site
 	time.Sleep(p.Joins)
-	variant := "/live/v.m3u8"
+	variant, segment := "/live/v.m3u8", "/live/0.ts"
+	numbered := func(n int) string { return segmentNumber.ReplaceAllString(segment, fmt.Sprint(n, ".ts")) }
 	for step := range steps {
 		time.Sleep(p.Joins + time.Duration(step)*segmentDuration - s.elapsed())
 		n := step
@@ -334,16 +403,18 @@ func (p *play) run() {
 			n = 97 + int(p.Joins/segmentDuration) + step
 		}
 		if step%10 == 0 { // as after a reload of the page
-			if f := p.get("/live/index.m3u8"); f.status == http.StatusOK {
+			if f := p.get("/live/index.m3u8"); f.status/100 == 2 {
 				variant = "/live/" + strings.Fields(string(f.body))[2]
 			}
 		}
 		if s.IsLive || step%10 == 0 {
-			p.get(variant)
+			if f := p.get(variant); f.status/100 == 2 {
+				segment = "/live/" + strings.Fields(string(f.body))[4]
+			}
 		}
-		p.get(fmt.Sprintf("/live/%d.ts", n))
+		p.get(numbered(n))
 		if step%10 == 9 && !s.IsLive { // a seek back
-			p.get("/live/0.ts")
+			p.get(numbered(0))
 		}
 	}
 }
@@ -360,6 +431,7 @@ func (p *play) get(target string) fetch {
 	f.isFailure = search.OfHTTP(res).Verdict < search.Refuses
 	p.site.logf("viewer %v: %d for %s, %s", p.Addr, f.status, f.req.URL, res.Header.Get("Cache-Status"))
 	f.req.Header.Set("X-Forwarded-For", p.Addr.String())
+	p.cookie = cmp.Or(res.Header.Get("Set-Cookie"), p.cookie)
 	p.fetches = append(p.fetches, f)
 	return f
 }
@@ -379,9 +451,13 @@ func (p *play) request(target string) *http.Request {
 		h.Set("Referer", "https://tv.example/watch/a")
 		h.Set("Cookie", "visitor="+p.Addr.String())
 	}
+	if p.cookie != "" {
+		h.Set("Cookie", strings.TrimPrefix(h.Get("Cookie")+"; "+p.cookie, "; "))
+	}
 	name, isParameter := strings.CutPrefix(string(p.site.Check), "?")
 	switch query := req.URL.Query(); {
 	case p.Secret == "", p.site.Check == noCheck, p.site.Check == byAddress:
+	case isParameter && p.site.PassesOn && !strings.Contains(target, "index"):
 	case isParameter:
 		query.Set(name, p.Secret)
 		req.URL.RawQuery = query.Encode()

@@ -38,6 +38,7 @@ const (
 	// Segments are fetched in vain by prefetch, and by the fills that find them to be private.
 	extraSegmentsPerStream = 6
 	extraSegmentsPerViewer = 2
+	checksPerViewer        = 4 // in 30 s: with and without credentials, for each of two sessions
 )
 
 // verdictTTL is how long an edge may admit a credential after an origin has accepted it.
@@ -67,20 +68,36 @@ type trial struct {
 	accounts []account
 	mode     mode
 	edges    int
-	unkeyed  bool // the operator's rule switches the check of a parameter off
+	unkeyed  bool     // the operator's rule switches the check of a parameter off
+	declared []string // values of the option credential
 }
 
 func newTrial(t *testing.T, r *rand.Rand) *trial {
 	x := &trial{t: t, policy: drawPolicy(r), accounts: drawAccounts(r), mode: pick(r, filled, filled, filled, proxied)}
 	x.edges = map[mode]int{filled: pick(r, 1, 1, 3), proxied: 1}[x.mode]
 	x.unkeyed = x.policy.Check == byToken && r.IntN(4) == 0
+	if !x.unkeyed && x.mode == filled && r.IntN(2) == 0 {
+		x.declared = strings.Fields(credentialOf(x.policy.Check) + " " + sessionCredentials[x.policy.Sessions])
+	}
 	return x
+}
+
+func credentialOf(c check) string {
+	switch c {
+	case byToken, byKey:
+		return string(c[1:])
+	case byCookie:
+		return "cookie:id"
+	case noCheck, byAddress:
+		return "unused"
+	}
+	return "header:" + string(c)
 }
 
 func (x *trial) failf(format string, args ...any) {
 	x.t.Helper()
-	x.t.Fatalf("%s\n%d edges, %s, unkeyed: %v\norigins: %+v\nviewers: %+v", fmt.Sprintf(format, args...),
-		x.edges, x.mode, x.unkeyed, x.policy, x.accounts)
+	x.t.Fatalf("%s\n%d edges, %s, unkeyed: %v, credentials: %v\norigins: %+v\nviewers: %+v",
+		fmt.Sprintf(format, args...), x.edges, x.mode, x.unkeyed, x.declared, x.policy, x.accounts)
 }
 
 func (x *trial) newSite() *site {
@@ -101,12 +118,13 @@ func (x *trial) run() {
 		return w.Result()
 	})
 	for i, p := range plays {
-		for n, got := range p.fetches {
-			x.checkService(p, got, direct[i].fetches[n])
+		x.checkService(p, direct[i])
+		for _, got := range p.fetches {
 			x.checkProtection(p, got)
 		}
 	}
 	x.checkCost(behind, alone, plays, direct)
+	x.checkShield(behind, plays)
 }
 
 // startEdges starts the origins of s, and the edges in front of them.
@@ -125,6 +143,9 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 	}
 	if x.unkeyed {
 		args = append(args, "-rule", "/#unkeyed=token")
+	}
+	if x.declared != nil {
+		args = append(args, "-rule", "/live/#credential="+strings.Join(x.declared, ",credential="))
 	}
 	peers := simulated.Cluster{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.edges]}
 	listeners := map[string]*proxytest.PipeListener{}
@@ -159,23 +180,32 @@ func (e *edge) join(peers simulated.Cluster) *proxytest.PipeListener {
 
 // isSteady reports whether a viewer's lot at the origins is the same from some time before a fetch to its end. An edge
 // needs that time to notice the end of an outage.
-func (x *trial) isSteady(p *play, f fetch) bool {
+func (x *trial) isSteady(p *play, f, direct fetch) bool {
 	const recovery = 11 * time.Second
 	s := p.site
 	isUnavailable := s.FailsEverywhere || s.Holders == 1
 	isNearOutage := s.FailsFor > 0 && f.to >= s.FailsAt && f.from < s.FailsAt+s.FailsFor+recovery
-	return s.admits(f.req, f.to) && !(isUnavailable && isNearOutage)
+	return s.admits(direct.req, f.to) && !(isUnavailable && isNearOutage)
 }
 
 // checkService asserts that a viewer who is served directly gets the same media through the edge.
-func (x *trial) checkService(p *play, got, direct fetch) {
-	if direct.status/100 != 2 || !x.isSteady(p, got) {
-		return
-	}
-	isSame := path.Ext(got.req.URL.Path) != ".ts" || bytes.Equal(got.body, direct.body)
-	if got.status/100 != 2 || !isSame {
-		x.failf("at %v, %v is served directly, but gets %d for %s: %.300s", got.from, p.Addr, got.status, got.req.URL,
-			got.text)
+func (x *trial) checkService(p, direct *play) {
+	hasMissedURIs := false // a playlist has failed near an outage, so the viewer may lack its session or token
+	for n, got := range p.fetches {
+		want, isSegment := direct.fetches[n], path.Ext(got.req.URL.Path) == ".ts"
+		if path.Base(got.req.URL.Path) == "index.m3u8" && want.status == http.StatusOK {
+			hasMissedURIs = false
+		}
+		switch {
+		case want.status/100 != 2:
+		case got.status/100 == 2 && (!isSegment || bytes.Equal(got.body, want.body)):
+		case !x.isSteady(p, got, want):
+			hasMissedURIs = hasMissedURIs || !isSegment
+		case hasMissedURIs && !(p.site.hasSession(got.req) && p.site.admits(got.req, got.to)):
+		default:
+			x.failf("at %v, %v is served directly, but gets %d for %s: %.300s", got.from, p.Addr, got.status,
+				got.req.URL, got.text)
+		}
 	}
 }
 
@@ -187,16 +217,22 @@ func (x *trial) checkProtection(p *play, got fetch) {
 			x.failf("at %v, %v sees %s in %s", got.from, p.Addr, other.Secret, got.req.URL)
 		}
 	}
+	if id := sessionID.FindStringSubmatch(got.text); id != nil && id[1] != p.Addr.String() {
+		x.failf("at %v, %v gets the session %s in %s", got.from, p.Addr, id[0], got.req.URL)
+	}
+	if s.prefetched != "" {
+		x.failf("the edge has prefetched %s", s.prefetched)
+	}
 	if s.misdirected != "" {
 		x.failf("the file server has received %s", s.misdirected)
 	}
-	if got.status/100 != 2 || s.admits(got.req, max(0, got.from-verdictTTL-s.Delay)) {
+	if got.status/100 != 2 || s.hasSession(got.req) && s.admits(got.req, max(0, got.from-verdictTTL-s.Delay)) {
 		return
 	}
 	isShareable := !slices.Contains([]string{"private", "no-store"}, s.CacheControl)
 	switch {
-	case x.mode == filled && strings.Contains(s.CacheControl, "public"):
-	case x.mode == filled && isShareable && (x.unkeyed || s.Check == byAddress):
+	case x.mode == filled && x.declared == nil && strings.Contains(s.CacheControl, "public"):
+	case x.mode == filled && x.declared == nil && isShareable && (x.unkeyed || s.Check == byAddress):
 	case s.FailsFor > 0 && got.to >= s.FailsAt && p.ValidUntil > 0 && got.from < s.FailsAt+s.FailsFor+10*time.Second:
 		// It had been accepted, and may continue while the origins are down.
 	default:
@@ -236,8 +272,31 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 			alone.requests, extra)
 	}
 	extra = segmentSize * (x.edges*extraSegmentsPerStream + viewers*extraSegmentsPerViewer + shared)
+	if x.declared != nil && p.IgnoresRange { // for the checks
+		extra += segmentSize * viewers * periods * checksPerViewer
+	}
 	if behind.bytes > alone.bytes+extra {
 		x.failf("the origins send %d bytes of media through the edge, and %d directly; %d more are allowed",
 			behind.bytes, alone.bytes, extra)
+	}
+}
+
+// checkShield asserts that under the option credential, healthy origins send each segment about once.
+func (x *trial) checkShield(s *site, plays []*play) {
+	if x.declared == nil || s.FailsFor > 0 || s.IgnoresRange || s.CacheControl == "no-store" || s.Sessions == wowza {
+		return
+	}
+	segments := map[string]bool{}
+	for _, p := range plays {
+		for _, f := range p.fetches {
+			if f.status/100 == 2 && path.Ext(f.req.URL.Path) == ".ts" {
+				segments[f.req.URL.Path] = true
+			}
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if sent := s.bytes / segmentSize; sent > len(segments)+len(plays)*extraSegmentsPerViewer {
+		x.failf("the origins send %d segments, of which %d are different", sent, len(segments))
 	}
 }

@@ -93,9 +93,10 @@ func (k *Claim) Request() sharing.Request {
 	return r
 }
 
-// Accept records that the origin has served Request.
+// Accept records that the origin has served Request. Another edge that serves it from its cache reports a verdict
+// that has expired, which must not start a grace period.
 func (k *Claim) Accept(expires time.Time) {
-	if !k.own.IsFromPeer && k.held != allFiles {
+	if !k.own.IsFromPeer && k.held != allFiles && expires.After(time.Now()) {
 		k.verdicts.Accept(k.fileKey(), expires)
 	}
 }

@@ -204,6 +204,16 @@ func (r *Request) nextStep() *Request {
 	return nil
 }
 
+// withholdsCredential reports whether the viewer has sent a cookie or a custom header that the fill lacks.
+func (r *Request) withholdsCredential() bool {
+	for name := range r.withheld {
+		if IsCredential(name) && r.Header[name] == nil {
+			return true
+		}
+	}
+	return r.hasHidden
+}
+
 // hasNextStep reports whether the request can be repeated with more headers.
 func (r *Request) hasNextStep() bool {
 	for name := range r.withheld {

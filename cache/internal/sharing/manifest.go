@@ -168,8 +168,10 @@ func (m *Memory) AudienceOf(r *Request, got Manifest) Audience {
 	last, _ := m.manifests.Get(r.Key.Stream())
 	now.audience = now.audienceAfter(last)
 	m.updateFolder(r.Key, r.Path, func(f *folder) {
-		if now.audience != Everyone && now.session != last.session && last.session != 0 {
+		if now.audience != Everyone {
 			f.sessionsUntil = now.at.Add(GroupTTL)
+		} else if last.audience == Undecided {
+			f.sessionsUntil = time.Time{}
 		}
 		if now.setsCookie && (r.hasCredential() || bytes.Contains(got.Text, []byte("#EXT-X-KEY"))) {
 			f.checksUntil = now.at.Add(GroupTTL)
@@ -196,6 +198,12 @@ func (r manifestRecord) audienceAfter(last manifestRecord) Audience {
 // generatedID matches what may be a session in a path, such as that in Wowza's chunklist_w1234567.m3u8.
 var generatedID = regexp.MustCompile(`_w\d+|[[:alnum:]]{20,}|[[:xdigit:]-]{8,}|\d{6,}`)
 
+// newIDs returns the generated IDs in the path of a variant that the path of its playlist lacks.
+func newIDs(variant, playlist string) string {
+	isKnown := func(id string) bool { return strings.Contains(playlist, id) }
+	return strings.Join(slices.DeleteFunc(generatedID.FindAllString(variant, -1), isKnown), "")
+}
+
 // WithoutSession returns the path of a segment without what may be a session.
 func WithoutSession(name string) string {
 	before, _ := search.CutNumber(name)
@@ -207,13 +215,8 @@ func (r *Request) sessionIn(got Manifest) (session string) {
 	if rules.IsPublic(got.Header) {
 		return ""
 	}
-	isFile := got.Header["Last-Modified"] != nil
-	for _, v := range got.Summary.Variants {
-		for _, id := range generatedID.FindAllString(v.Path, -1) {
-			if !isFile && !strings.Contains(r.Name, id) {
-				session += id
-			}
-		}
+	if isFile := got.Header["Last-Modified"] != nil; !isFile && len(got.Summary.Variants) > 0 {
+		session = newIDs(got.Summary.Variants[0].Path, r.Name)
 	}
 	if bytes.IndexByte(got.Text, '?') < 0 {
 		return session

@@ -59,6 +59,7 @@ type group struct {
 	hidesDenials  bool // a probe has been accepted, and no fill since
 
 	needsQuery, private run
+	unstorable          run // in spite of the option credential
 	vainPrefetches      run // not in a row
 
 	probes    *rate.Limiter
@@ -304,6 +305,17 @@ func (m *Memory) IsPrivate(k keys.Key, name string) bool {
 	return g.private.isPresumed(time.Now())
 }
 
+// RecordUnstorable records that the response to a checked request has no-store.
+func (m *Memory) RecordUnstorable(r *Request) {
+	m.update(r.Key, r.Path, func(g *group) { g.unstorable.extend() })
+}
+
+// IsUnstorable is IsPrivate for a checked request.
+func (m *Memory) IsUnstorable(k keys.Key, name string) bool {
+	g := m.group(k, name)
+	return g.unstorable.isPresumed(time.Now())
+}
+
 // RecordVainPrefetch records that no viewer can use the response to a prefetch without another request.
 func (m *Memory) RecordVainPrefetch(r *Request) {
 	m.update(r.Key, r.Path, func(g *group) {
@@ -373,7 +385,8 @@ func (m *Memory) IsRefused(r *Request, servedAt time.Time) bool {
 // Otherwise wait may be the channel of another viewer's probe, after which the lookup should be repeated.
 func (m *Memory) Probe(r *Request, status int, sent []string) (end func(), wait <-chan struct{}) {
 	g := m.group(r.Key, r.Path)
-	isOrdinary := g.isServed && g.unserved < MinRun // as for a segment that is requested too early
+	isOpen := g.isServed && !r.withholdsCredential() // otherwise the served files may have been a preview
+	isOrdinary := isOpen && g.unserved < MinRun      // as for a segment that is requested too early
 	if !r.CanAddQuery() && (isOrdinary || !r.HasUntriedHeaders(status, sent)) {
 		return nil, nil
 	}
@@ -385,7 +398,7 @@ func (m *Memory) Probe(r *Request, status int, sent []string) (end func(), wait 
 		if g.probes == nil {
 			g.probes = rate.NewLimiter(rate.Every(probeInterval), ProbeBurst)
 		}
-		if g.isServed {
+		if isOpen {
 			g.probes.SetBurst(1)
 		}
 		probedAt, _ := m.probedAt.Get(r.Key.Stream())
