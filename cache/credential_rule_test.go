@@ -283,3 +283,30 @@ func TestCredentialsAreNeitherStoredNorListed(t *testing.T) {
 		t.Errorf("a viewer's URL purges %d objects", n)
 	}
 }
+
+// SRS has open segments, and MediaMTX protected ones with parts. Neither supports ranges.
+func TestChecksAreCheapWithoutRanges(t *testing.T) {
+	const parts = "#EXT-X-PART:DURATION=1,URI=\"part1.ts\"\n#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"part2.ts\"\n"
+	for isOpen, most := range map[bool]int{true: 2 + 5, false: 1 + 20} {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				if !isOpen && !isGood(req) {
+					w.WriteHeader(http.StatusUnauthorized)
+				}
+				serveText(numberedPlaylist(1, "")+parts, "Cache-Control", "max-age=600")(w, req)
+			})
+			r.setRules("/#credential=key")
+			r.get("/i.m3u8?key=good")
+			for range 60 {
+				for viewer := range 20 {
+					r.expect(r.get(fmt.Sprint("/1.ts?key=good", viewer)), 200, "*", "")
+					synctest.Wait()
+				}
+				pass(2 * time.Second)
+			}
+			if n := len(r.origin.requests("/1.ts")); n > most {
+				t.Errorf("open: %v; 20 viewers have cost %d segments in two minutes", isOpen, n)
+			}
+		})
+	}
+}

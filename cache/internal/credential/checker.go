@@ -7,7 +7,11 @@
 //
 //   - If the origin refuses that, the credentials have made the difference, and the verdict covers the rendition.
 //   - Otherwise the file is open, as a preview is, and says nothing about the credentials. The viewer then shares only
-//     the other open files of the rendition, which are fetched without credentials. SRS has only such segments.
+//     the other open files of the rendition, which are fetched without credentials.
+//
+// An origin that ignores Range sends a whole segment for each check. Two things limit that cost. A renewal asks for a
+// partial segment if the playlist has one, as that of MediaMTX does. And where segments are open, as at SRS, they are
+// fetched for a stranger at a reserved address. What that gets is public, and needs no check of any viewer.
 //
 // Refusals are not remembered. Each refused request costs the origin one request, as it does without an edge.
 package credential
@@ -36,7 +40,7 @@ const (
 	// failurePause is how long no request without credentials is sent for a rendition after one has failed. Some
 	// origins answer them all with 500.
 	failurePause = 10 * time.Second
-	// maxRemembered bounds the files that are known to be protected, and the paused renditions.
+	// maxRemembered bounds each table of renditions.
 	maxRemembered = 1 << 14
 )
 
@@ -50,11 +54,12 @@ type Config struct {
 
 // A Checker makes the checks of one cache. It is safe for concurrent use.
 type Checker struct {
-	cfg            Config
-	seed           maphash.Seed
-	listed         *hashlru.Map[string, renditionID] // by the key ID of a segment or template
-	protectedUntil *hashlru.Map[string, time.Time]   // by key ID
-	pausedUntil    *hashlru.Map[renditionID, time.Time]
+	cfg         Config
+	seed        maphash.Seed
+	listed      *hashlru.Map[string, renditionID] // by the key ID of a segment or template
+	pausedUntil *hashlru.Map[renditionID, time.Time]
+	publicUntil *hashlru.Map[renditionID, time.Time] // the zero time once the origin has refused the stranger
+	parts       *hashlru.Map[renditionID, string]    // the name of the newest partial segment
 
 	mu         sync.Mutex
 	extensions map[verdict.Key]chan struct{} // the pending ones; at most verdict.MaxRenewals
@@ -64,9 +69,10 @@ type Checker struct {
 func NewChecker(cfg Config) *Checker {
 	return &Checker{
 		cfg: cfg, seed: maphash.MakeSeed(), listed: hashlru.New[string, renditionID](maxListed),
-		protectedUntil: hashlru.New[string, time.Time](maxRemembered),
-		pausedUntil:    hashlru.New[renditionID, time.Time](maxRemembered),
-		extensions:     map[verdict.Key]chan struct{}{},
+		pausedUntil: hashlru.New[renditionID, time.Time](maxRemembered),
+		publicUntil: hashlru.New[renditionID, time.Time](maxRemembered),
+		parts:       hashlru.New[renditionID, string](maxRemembered),
+		extensions:  map[verdict.Key]chan struct{}{},
 	}
 }
 

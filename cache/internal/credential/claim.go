@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"weir/cache/internal/sharing"
+	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/search"
 	"weir/proxy/verdict"
 )
@@ -16,9 +18,10 @@ import (
 type scope uint8
 
 const (
-	oneFile   scope = iota
-	openFiles       // those of the rendition that the origin gives to anyone
-	allFiles        // of the rendition
+	oneFile     scope = iota
+	openFiles         // those of the rendition that the origin gives to anyone
+	publicFiles       // likewise, at any address; this is no verdict on the viewer
+	allFiles          // of the rendition
 )
 
 // A Claim is one viewer's request for a file. It is immutable.
@@ -43,11 +46,12 @@ func (c *Checker) Begin(r sharing.Request) *Claim {
 		return k
 	}
 	c.awaitExtension(k.key(allFiles))
-	for _, s := range []scope{allFiles, openFiles} {
-		if expires, ok := k.verdicts.Use(k.key(s)); ok {
-			k.held, k.expires = s, expires
-			break
-		}
+	if expires, ok := k.verdicts.Use(k.key(allFiles)); ok {
+		k.held, k.expires = allFiles, expires
+	} else if until, _ := c.publicUntil.Get(k.rendition); until.After(time.Now()) {
+		k.held = publicFiles
+	} else if _, ok := k.verdicts.Use(k.key(openFiles)); ok {
+		k.held = openFiles
 	}
 	return k
 }
@@ -65,14 +69,17 @@ func (k *Claim) openKey() verdict.Key { return verdict.Key{Scope: "open " + k.ow
 
 // fileKey is the key of a verdict on Request.
 func (k *Claim) fileKey() verdict.Key {
-	if k.IsWithoutCredentials() {
+	switch k.held {
+	case openFiles:
 		return k.openKey()
+	case publicFiles:
+		return verdict.Key{Scope: "public " + k.own.Key.ID}
 	}
 	return k.key(oneFile)
 }
 
 // IsWithoutCredentials reports whether Request leaves out the viewer's credentials.
-func (k *Claim) IsWithoutCredentials() bool { return k.held == openFiles }
+func (k *Claim) IsWithoutCredentials() bool { return k.held == openFiles || k.held == publicFiles }
 
 // WithCredentials returns the claim to continue with after the origin has refused a Request without them.
 func (k *Claim) WithCredentials() *Claim {
@@ -87,6 +94,8 @@ func (k *Claim) Request() sharing.Request {
 	switch k.held {
 	case openFiles:
 		return r.WithoutCredentials()
+	case publicFiles:
+		return r.ForAnyone()
 	case allFiles:
 		r.SetAccepted()
 	}
@@ -106,6 +115,11 @@ func (k *Claim) Accept(expires time.Time) {
 func (k *Claim) Refuse(d sharing.Denial) {
 	k.verdicts.Revoke(k.fileKey())
 	k.verdicts.Revoke(k.key(openFiles))
+	if k.held == publicFiles && d == sharing.Denied {
+		k.checker.publicUntil.Add(k.rendition, time.Time{})
+	} else if k.held == publicFiles {
+		k.checker.publicUntil.Remove(k.rendition)
+	}
 	if d == sharing.Denied || k.held != allFiles {
 		k.verdicts.Revoke(k.key(allFiles))
 	}
@@ -128,7 +142,7 @@ func (k *Claim) Decide(ctx context.Context, size int64, attempts *search.Attempt
 	}
 	d := k.decideFile(ctx, size, attempts)
 	switch {
-	case !d.IsAdmitted:
+	case !d.IsAdmitted, k.held == publicFiles:
 	case k.held == openFiles, k.rendition == 0:
 		k.renew(size)
 	case d.Expires.After(time.Now()):
@@ -188,6 +202,9 @@ func (k *Claim) renew(size int64) {
 		return
 	}
 	k.checker.spawn(func(ctx context.Context) {
+		if k.held == allFiles && k.renewByPart(ctx) {
+			return
+		}
 		r := k.checker.send(ctx, check{request: &k.own, size: size, timeout: renewalTimeout})
 		r.close()
 		switch {
@@ -204,6 +221,24 @@ func (k *Claim) renew(size int64) {
 	}, end)
 }
 
+// renewByPart reports whether a check of a partial segment has renewed the verdict on the rendition.
+func (k *Claim) renewByPart(ctx context.Context) bool {
+	name, ok := k.checker.parts.Get(k.rendition)
+	if !ok {
+		return false
+	}
+	part := *k
+	part.own.Name, part.own.Path = name, keys.PathOf(name)
+	part.own.Key.ID = "part " + keys.HostPrefix(k.own.Key.ID) + name
+	r := k.checker.send(ctx, check{request: &part.own, size: -1, timeout: renewalTimeout})
+	r.close()
+	if r.answer != accepted || part.answerToStranger(ctx, -1, r.expires) != refused {
+		return false
+	}
+	k.verdicts.Accept(k.key(allFiles), r.expires)
+	return true
+}
+
 // extend turns the acceptance of a segment into a verdict on its rendition.
 func (k *Claim) extend(ctx context.Context, size int64, expires time.Time) {
 	switch k.answerToStranger(ctx, size, expires) {
@@ -214,20 +249,18 @@ func (k *Claim) extend(ctx context.Context, size int64, expires time.Time) {
 	}
 }
 
-// answerToStranger returns what the origin says to the viewer's request without credentials.
+// answerToStranger returns what the origin says to the viewer's request without credentials. A refusal is not
+// remembered, since the file may be open at another address or a moment later.
 func (k *Claim) answerToStranger(ctx context.Context, size int64, expires time.Time) answer {
 	c, stranger, now := k.checker, k.own.WithoutCredentials(), time.Now()
 	if stranger.Credentials() == k.credentials {
 		k.verdicts.Accept(k.openKey(), expires)
 	}
 	openUntil, _ := k.verdicts.Use(k.openKey())
-	protectedUntil, _ := c.protectedUntil.Get(k.own.Key.ID)
 	pausedUntil, _ := c.pausedUntil.Get(k.rendition)
 	switch {
 	case openUntil.After(now):
 		return accepted
-	case protectedUntil.After(now):
-		return refused
 	case pausedUntil.After(now):
 		return noVerdict
 	}
@@ -238,10 +271,19 @@ func (k *Claim) answerToStranger(ctx context.Context, size int64, expires time.T
 	switch r.answer {
 	case accepted:
 		k.verdicts.Accept(k.openKey(), r.expires)
-	case refused:
-		c.protectedUntil.Add(k.own.Key.ID, now.Add(verdict.TTL))
+		c.noteOpen(k.rendition, r.res)
 	case noVerdict:
 		c.pausedUntil.Add(k.rendition, now.Add(failurePause))
 	}
 	return r.answer
+}
+
+// noteOpen makes viewers try the public files of a rendition first, if the origin has ignored the range of a check.
+// An origin that checks addresses says so with private.
+func (c *Checker) noteOpen(r renditionID, res *http.Response) {
+	until, wasTried := c.publicUntil.Get(r)
+	wasRefused := wasTried && until.IsZero()
+	if res.StatusCode == http.StatusOK && !wasRefused && !cachecontrol.Has(res.Header, "private") {
+		c.publicUntil.Add(r, time.Now().Add(time.Hour))
+	}
 }

@@ -40,6 +40,21 @@ func (c *Checker) Learn(m Manifest) {
 	}
 	c.learnFiles(m, slices.DeleteFunc(slices.Concat(m.Summary.Segments, m.Summary.Pieces),
 		func(t keys.RequestTarget) bool { return t.Path == "" || slices.Contains(m.Summary.Inits, t) }))
+	c.learnPart(m)
+}
+
+// maxPartName bounds the name of a partial segment that is kept for renewals.
+const maxPartName = 256
+
+func (c *Checker) learnPart(m Manifest) {
+	s := m.Summary
+	i := slices.Index(s.Pieces, s.Hint) - 1
+	if i < len(s.Inits) || len(s.Segments) == 0 || len(s.Pieces[i].Path) > maxPartName {
+		return
+	}
+	if r, ok := c.listed.Get(m.KeyOf(s.Segments[len(s.Segments)-1]).ID); ok {
+		c.parts.Add(r, s.Pieces[i].Path)
+	}
 }
 
 // numberMark stands for the number or time in the ID of a template. It needs no escaping.

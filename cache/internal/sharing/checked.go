@@ -3,6 +3,7 @@ package sharing
 import (
 	"maps"
 	"net/http"
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -82,6 +83,17 @@ func (r *Request) WithoutCredentials() Request {
 	stranger := *r
 	stranger.Key.Query, stranger.ViewerQuery, stranger.Header = r.keyedQuery(), r.keyedQuery(), maps.Clone(r.Header)
 	maps.DeleteFunc(stranger.Header, func(name string, _ []string) bool { return r.mayIdentify(name) })
+	return stranger
+}
+
+// unknownClient is on no allow list, unlike the edge's own address (RFC 5737).
+var unknownClient = netip.MustParseAddr("192.0.2.1")
+
+// ForAnyone returns a checked request without anything of its viewer.
+func (r *Request) ForAnyone() Request {
+	stranger := r.WithoutCredentials()
+	stranger.Client = unknownClient
+	maps.DeleteFunc(stranger.Header, func(name string, _ []string) bool { return stepOf(name) > 0 })
 	return stranger
 }
 
