@@ -47,6 +47,8 @@ func (o pathOptions) effectOn(req *http.Request) credentialEffect {
 		return noEffect
 	case class.IsManifest(), class == media.EncryptionKey:
 		return proxiedForViewer
+	case strings.Contains(req.URL.RawQuery, ";"): // some origins would find another parameter in the credential
+		return proxiedForViewer
 	case isPeer, class == media.Segment, o.credentials.AreIn(req.URL.RawQuery, req.Header):
 		return sharedAfterCheck
 	}

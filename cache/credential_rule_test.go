@@ -247,6 +247,7 @@ func TestPlaceholderIsARefusal(t *testing.T) {
 		r.setRules("/#credential=key")
 		r.expect(r.get("/a.mp4?key=good"), 200, "film", "stored")
 		r.expect(r.get("/a.mp4?key=bad"), 200, "trailer", "")
+		r.expect(r.get("/b.mp4?key=good;file=a"), 200, "film", "fwd=bypass")
 	})
 }
 
