@@ -61,14 +61,18 @@ func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
 	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.Key, a.Path))
 }
 
-// A groupClient is a client of the files of one sharing.GroupOf.
+// A groupClient is a viewer of the files of one sharing.GroupOf.
 type groupClient struct {
-	addr  netip.Addr
-	group string
+	addr               netip.Addr
+	group, credentials string
 }
 
 func groupClientOf(a *fillRequest) groupClient {
-	return groupClient{a.Client, sharing.GroupOf(a.Key, a.Path)}
+	credentials := a.Key.Query
+	if a.IsChecked() {
+		credentials = a.Credentials()
+	}
+	return groupClient{a.Client, sharing.GroupOf(a.Key, a.Path), credentials}
 }
 
 // sendFill sends req, which is for a. An origin that ignores X-Forwarded-For may have bound the viewer's session to the
