@@ -47,3 +47,11 @@ func (s *Splitter) SetDrainTimeout(d time.Duration) { s.servers.RTSP.DrainTimeou
 // SetHandoverTimeout sets how long a recording's origin connection is kept for the next mode. Call it before the first
 // request.
 func (s *Splitter) SetHandoverTimeout(d time.Duration) { s.env.Feeds.HandoverTimeout = d }
+
+// UnsharedAlerts returns the messages of the alerts for streams that are hardly shared.
+func (s *Splitter) UnsharedAlerts() (text string) {
+	for _, a := range s.env.Feeds.UnsharedAlerts() {
+		text += a.Message
+	}
+	return text
+}

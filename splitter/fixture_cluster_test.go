@@ -34,6 +34,7 @@ type simCluster struct {
 	hasSpeech bool          // each audio frame ends with its number
 	export    string        // that of -timeshift.export
 	publish   string        // that of -publish
+	ignore    string        // that of -cache.ignore-query
 	dialDelay time.Duration // of a pull from another edge
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
@@ -159,6 +160,7 @@ func (c *simCluster) start(e *simEdge) *simEdge {
 	e.c, e.Peers = c, proxy.Alone
 	o := splitter.Options{Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second}
 	o.Transport, o.Start, o.Publish = "tcp", "burst", c.publish
+	o.Ignore = c.ignore
 	if c.timeshift != "" {
 		o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = c.timeshift, c.t.TempDir(), 1<<30
 		o.TimeshiftExport = c.export

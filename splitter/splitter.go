@@ -114,6 +114,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Neighbors: env.Neighbors, Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0, Rules: env.Rules.Load,
+		PlayerQuery: web.PlayerParameters,
 	}
 	s.listing = publish.NewListing(env.Publishers, env.Peers)
 	router := web.Config{
@@ -132,7 +133,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		}
 	}
 	env.Feeds = live.NewRegistry(feeds)
-	env.Feeds.States.Alerts.Add(env.Feeds.BackupAlerts, derive.Alerts(env.Feeds))
+	env.Feeds.States.Alerts.Add(env.Feeds.BackupAlerts, env.Feeds.UnsharedAlerts, derive.Alerts(env.Feeds))
 	s.changeLadders(func(c *ladderConfig) { c.configured = o.ABR })
 	if env.VOD != nil {
 		env.Feeds.AddStatusProvider(env.VOD)

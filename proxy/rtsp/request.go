@@ -137,7 +137,9 @@ func (c *Conn) findStream(ctx context.Context, req *wire.Request) (Stream, error
 		}
 		c.viewer = v
 	}
-	return c.server.User.Describe(ctx, c, v)
+	described := *v // a copy, so that the connection does not keep the header
+	described.Request = req.Header
+	return c.server.User.Describe(ctx, c, &described)
 }
 
 // hasNewQuery reports whether v has a query that admission control has not checked, ignoring credentials.

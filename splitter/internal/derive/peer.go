@@ -143,7 +143,8 @@ func (c *conversion) fetchOnce(ctx context.Context, edge string) error {
 		return errPeerUnusable
 	}
 	u := &url.URL{Path: c.feed.Path + PeerPrefix + c.name(), RawQuery: c.feed.Query}
-	req := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{"User-Agent": {"Weir"}}}
+	header := http.Header{"User-Agent": {"Weir"}, live.CredentialHeader: {"1"}}
+	req := &http.Request{Method: http.MethodGet, URL: u, Header: header}
 	res, err := c.feed.Edges.AskEdge(edge, req.WithContext(ctx))
 	if err != nil {
 		return fmt.Errorf("%w: %w", errPeerUnusable, err)

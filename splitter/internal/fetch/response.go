@@ -43,7 +43,7 @@ func OpenResponse(
 	c.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	formats = slices.DeleteFunc(slices.Clone(formats), func(f StreamFormat) bool { return !f.IsContinuous })
 	get := func(ctx context.Context) (*http.Response, *bufio.Reader, error) {
-		res, body, err := c.getShareable(ctx)
+		res, body, err := c.getShareable(ctx, o.Credential)
 		if err == nil && o.OnVerdict != nil {
 			o.OnVerdict(verdictTTL(res.Header))
 		}
@@ -69,10 +69,12 @@ func OpenResponse(
 }
 
 // getShareable is the getFunc of OpenResponse.
-func (hc *SourceHTTPClient) getShareable(ctx context.Context) (*http.Response, *bufio.Reader, error) {
+func (hc *SourceHTTPClient) getShareable(
+	ctx context.Context, c live.Credential,
+) (*http.Response, *bufio.Reader, error) {
 	u := *hc.Link.URL
-	u.RawQuery = hc.Feed.OriginQuery()
-	res, err := hc.Get(ctx, &u, nil)
+	u.RawQuery = c.Key().OriginQuery()
+	res, err := hc.Get(ctx, &u, c.Header())
 	if err != nil {
 		return nil, nil, err
 	}

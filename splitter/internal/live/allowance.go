@@ -29,12 +29,13 @@ var (
 
 // preAdmissionLimits bound the work that clients can cause before they hold a viewer slot. Each kind of work has its
 // own, so that a scan of silent multicast groups does not keep viewers from a camera.
-type preAdmissionLimits struct{ pulls, groups, vod preAdmissionQuota }
+type preAdmissionLimits struct{ pulls, groups, vod, checks preAdmissionQuota }
 
 func newAllowances() *preAdmissionLimits {
 	return &preAdmissionLimits{
 		pulls:  preAdmissionQuota{perClient: 48, perNode: 256},
 		groups: preAdmissionQuota{perClient: 16, perNode: 48},
+		checks: preAdmissionQuota{perClient: 48, perNode: 256},
 		vod:    preAdmissionQuota{perClient: 48, perNode: 256},
 	}
 }

@@ -128,13 +128,27 @@ func (r *Registry) PullsOverRTMP(path string) bool {
 	return ok && pools.PullsOverRTMP(path)
 }
 
-// ViewerKey is KeyOf for the request of v, with its Connect if the stream may come from an RTMP origin.
+// ViewerKey is KeyOf for the request of v, with its Connect if the stream may come from an RTMP origin. The key is
+// guarded if v has a credential that a rule declares.
 func (r *Registry) ViewerKey(v *proxy.Viewer, path, query string) StreamKey {
-	c, nameQuery := r.ConnectOf(v, query)
-	if c == (Connect{}) || !r.PullsOverRTMP(path) || r.ignoresQuery(path) {
-		return r.KeyOf(path, query, v.Taken)
+	if named := (StreamKey{path, query}); v.Peer && named.HasCredential() && headerOf(v, CredentialHeader) != "" {
+		return named
 	}
-	return StreamKey{path, c.AddTo(r.KeyOf(path, nameQuery, v.Taken).Query)}
+	c, query := r.connectFor(v, path, query)
+	k := r.KeyOf(path, query, v.Taken)
+	if c != (Connect{}) {
+		k.Query = c.AddTo(k.Query)
+	}
+	return r.guard(v, k)
+}
+
+// connectFor is ConnectOf if the stream at path may come from an RTMP origin.
+func (r *Registry) connectFor(v *proxy.Viewer, path, query string) (c Connect, nameQuery string) {
+	c, nameQuery = r.ConnectOf(v, query)
+	if c == (Connect{}) || !r.PullsOverRTMP(path) || r.ignoresQuery(path) {
+		return Connect{}, query
+	}
+	return c, nameQuery
 }
 
 // ambiguousPath matches what RTMP servers cut off a path, or decode once more.

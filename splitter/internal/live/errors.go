@@ -23,6 +23,8 @@ var (
 	// ErrRetryOverTCP is the error of HandshakeSource.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
 
+	// ErrNotSent is wrapped when an RTMP origin neither refuses a stream nor sends it.
+	ErrNotSent = errors.New("the origin does not send the stream")
 	// ErrNoMedia is wrapped when a source sends nothing in time.
 	ErrNoMedia = errors.New("no media received")
 	// ErrNoSupportedTrack is wrapped when no track of a source can be converted to RTP.

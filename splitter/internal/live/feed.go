@@ -65,7 +65,8 @@ type Feed struct {
 	warnings    recentWarnings
 	tracks      trackInfoCache
 	loops       loopDetector
-	verdict     *verdict // nil unless the query may be a credential
+	hasLink     bool // see linkQuery
+	needsQuery  bool // see feedOpenRequest
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
@@ -76,7 +77,8 @@ type Feed struct {
 	origin       Origin
 	lastOrigin   Origin // keeps its name when the source is lost
 	claim        claim
-	isConfigured bool // the path was a configured source at the last connect
+	credentials  []Credential // the most promising first
+	isConfigured bool         // the path was a configured source at the last connect
 	pulls        int
 	isClosed     bool // the outputs have been closed
 	viewers      viewerSet
@@ -92,10 +94,11 @@ type Origin struct {
 	IsBackup bool // a backup encoder or URL
 }
 
-func newFeed(r *Registry, req feedOpenRequest) *Feed {
+// newUnlistedFeed returns a feed that serves only to ask upstream about k.
+func newUnlistedFeed(r *Registry, k StreamKey) *Feed {
 	f := &Feed{
-		StreamKey: req.StreamKey, Log: r.cfg.Log.With(zap.String("path", req.Path)), Upstream: r.cfg.Upstream, reg: r,
-		allowance: req.allowance, opened: make(chan struct{}), silent: make(chan struct{}), viewers: newViewerSet(),
+		StreamKey: k, Log: r.cfg.Log.With(zap.String("path", k.Path)), Upstream: r.cfg.Upstream, reg: r,
+		opened: make(chan struct{}), silent: make(chan struct{}), viewers: newViewerSet(),
 		state: Opening, since: time.Now(), stateChanged: make(chan struct{}), Neighbors: r.cfg.Neighbors,
 	}
 	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
@@ -110,10 +113,19 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 			f.Asset, f.Upstream, f.Neighbors = asset, up, proxy.Neighbors{}
 		}
 	}
+	return f
+}
+
+func newFeed(r *Registry, req feedOpenRequest) *Feed {
+	f := newUnlistedFeed(r, req.StreamKey)
+	f.allowance, f.needsQuery = req.allowance, req.needsQuery
+	if f.HasCredential() {
+		f.offerCredential(req.credential)
+	}
 	if !f.IsInput() {
 		f.labels = r.sourceConfig(f.Path).TrackOptions
 	}
-	f.Progress, f.verdict = r.beginPull(f), newVerdict(f)
+	f.Progress, f.hasLink = r.beginPull(f), f.linkQuery() != ""
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer || req.isTentative)
 	f.demux.feed, f.loops.id = f, newHopID()
@@ -130,9 +142,6 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	if f.verdict != nil {
-		wg.Go(func() { f.runChecks(ctx) })
-	}
 	wg.Go(func() {
 		defer cancel()
 		if proxy.Wait(ctx, f.opened) {

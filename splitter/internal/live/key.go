@@ -61,17 +61,22 @@ func (r *Registry) KeyOf(path, query string, credentials *proxy.ConsumedCredenti
 		}
 		return StreamKey{Path: path}
 	}
-	query = languageParameter.Strip(connectParameters.Strip(credentials.Strip(query)))
+	return StreamKey{path, r.cfg.IgnoreQuery.Strip(r.withoutOwnParameters(path, credentials.Strip(query)))}
+}
+
+// edgeParameters are those that only other edges may name.
+var edgeParameters = slices.Concat(connectParameters, markers, proxy.QueryFilter{"weir-input", "weir-response"})
+
+// withoutOwnParameters removes the parameters that are meant for Weir.
+func (r *Registry) withoutOwnParameters(path, query string) string {
+	query = languageParameter.Strip(edgeParameters.Strip(query))
 	if AudioCodec(query) != "" {
 		query = strings.Join(slices.DeleteFunc(strings.Split(query, "&"), isAudioChoice), "&")
 	}
 	if r.TimeshiftWindow(path) > 0 {
 		query = r.cfg.PastQuery.Strip(query)
 	}
-	if k := (StreamKey{path, r.cfg.IgnoreQuery.Strip(query)}); !k.isInternal() {
-		return k
-	}
-	return StreamKey{Path: path}
+	return query
 }
 
 // ignoresQuery reports whether the stream at path does not come from an -origin.
@@ -80,12 +85,15 @@ func (r *Registry) ignoresQuery(path string) bool {
 	return isConfigured || r.cfg.Publishing.IgnoresQuery(path)
 }
 
-// connectPrefix begins the ID of a key with a Connect. A viewer of an older release could make that claim any ID that
-// begins with a path.
-const connectPrefix = "connect:"
+// These begin the ID of a key with a Connect or a marker. A viewer of an older release could make that claim any ID
+// that begins with a path.
+const connectPrefix, credentialPrefix = "connect:", "credential:"
 
 // ID returns the key as one string, which is the same on every edge.
 func (k StreamKey) ID() string {
+	if k.HasCredential() {
+		return credentialPrefix + k.Path + "?" + k.Query
+	}
 	if k.HasConnect() {
 		return connectPrefix + k.Path + "?" + k.Query
 	}
@@ -96,14 +104,14 @@ func (k StreamKey) ID() string {
 // the status, since some cameras take a password in the query.
 var publicParameters = proxy.QueryFilter{
 	"channel", "channelid", "ch", "cam", "camera", "subtype", "stream", "streamtype", "profile", "track", "unicast",
-	"proto", "starttime", "endtime", "height", "vhost", "weir-input", hostParameter, nameParameter,
+	"proto", "starttime", "endtime", "height", "vhost", "weir-input", hostParameter, nameParameter, guardedMarker,
 }
 
 // RedactedQuery returns the query for logs and the status, without values that may be secret.
 func (k StreamKey) RedactedQuery() string {
 	query := k.Query
 	if k.IsResponse() {
-		query = k.OriginQuery()
+		query = joinQueries(k.OriginQuery(), k.marker())
 	}
 	if query == "" {
 		return ""

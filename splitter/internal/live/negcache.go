@@ -8,6 +8,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"weir/proxy"
+	"weir/proxy/hashlru"
 )
 
 const (
@@ -22,6 +23,9 @@ type negativeCache struct {
 	errors   *lru.Cache[StreamKey, cachedError]
 	logged   *lru.Cache[StreamKey, proxy.Reason] // the reason that was logged last
 	demanded *lru.Cache[string, time.Time]       // Feed.LoginRefusedAt, by path
+
+	// when an origin last refused a key, although it served that with a viewer's ignored parameters
+	incomplete *hashlru.Map[StreamKey, time.Time]
 }
 
 type cachedError struct {
@@ -33,6 +37,7 @@ func newNegativeCache() (c negativeCache) {
 	c.errors, _ = lru.New[StreamKey, cachedError](maxCached) // fails only for a size below 1
 	c.logged, _ = lru.New[StreamKey, proxy.Reason](maxCached)
 	c.demanded, _ = lru.New[string, time.Time](maxCached)
+	c.incomplete = hashlru.New[StreamKey, time.Time](maxCached)
 	return c
 }
 

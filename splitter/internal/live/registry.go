@@ -52,6 +52,7 @@ type RegistryConfig struct {
 	Linger      time.Duration        // how long a feed outlives its last viewer
 	IgnoreQuery proxy.QueryFilter    // query parameters that do not distinguish streams
 	PastQuery   proxy.QueryFilter    // likewise, but only for time-shifted paths
+	PlayerQuery proxy.QueryFilter    // those of an HTTP request that are meant for the player
 	Rules       func() *httprule.Set // returns the value of -rule; may be nil
 	// StableSSRC derives SSRCs and numbering from the key, so that another edge can take over a multicast group.
 	StableSSRC bool
@@ -80,12 +81,16 @@ type Registry struct {
 	paths      *streamMetricsCollector
 	allowances *preAdmissionLimits
 	negative   negativeCache
+	verdicts   *verdictSet
+	proxied    sync.Map // of *originConn; see CountProxied
 	slots      pullSlots
 	omissions  OmissionFunc // may be nil
 	providers  []StatusProvider
-	start      chan *Feed    // hands a new feed to Run, whose context it runs in
-	draining   chan struct{} // closed by Drain
-	isLeaving  atomic.Bool   // set by Leave
+	start      chan *Feed                 // hands a new feed to Run, whose context it runs in
+	checks     chan func(context.Context) // likewise
+	stopped    chan struct{}              // closed when Run takes no more
+	draining   chan struct{}              // closed by Drain
+	isLeaving  atomic.Bool                // set by Leave
 
 	isUpgrading atomic.Bool // set by LeaveShared
 	ladders     atomic.Pointer[LadderRules]
@@ -105,6 +110,7 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 		catalog:  CatalogOf(cfg.Upstream),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
 		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
+		verdicts: newVerdictSet(), checks: make(chan func(context.Context)), stopped: make(chan struct{}),
 	}
 	r.HandoverTimeout, r.slots.holders = handoverTimeout, map[string][]pullSlot{}
 	r.SetLadderRules(LadderRules{})
@@ -117,11 +123,14 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 func (r *Registry) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
+	defer close(r.stopped)
 	wg.Go(func() { r.keepAlwaysAlive(ctx) })
 	for {
 		select {
 		case f := <-r.start:
 			wg.Go(func() { r.runFeed(ctx, f) })
+		case check := <-r.checks:
+			wg.Go(func() { check(ctx) })
 		case <-ctx.Done():
 			return
 		}
@@ -144,19 +153,6 @@ func (r *Registry) Open(ctx context.Context, k StreamKey) (*Feed, error) {
 	return f, err
 }
 
-// OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's
-// pre-admission quota until the feed's first viewer subscribes. See also Feed.CheckViewer.
-func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
-	if named := (StreamKey{k.Path, v.Query}); v.Peer && named.isInternal() {
-		k = named // KeyOf never returns one
-	}
-	release, err := r.reserveFeed(ctx, v, k)
-	if err != nil {
-		return nil, err
-	}
-	return r.openReserved(ctx, v, k, release)
-}
-
 // OpenForPreview is like OpenFor, but a configured source counts toward the quota too, until its feed ends or gets a
 // viewer. A preview keeps no viewer slot, so nothing else limits how many sources its client starts.
 func (r *Registry) OpenForPreview(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
@@ -164,22 +160,26 @@ func (r *Registry) OpenForPreview(ctx context.Context, v *proxy.Viewer, k Stream
 	if err != nil {
 		return nil, err
 	}
-	return r.openReserved(ctx, v, k, release)
+	return r.openReserved(ctx, v, feedOpenRequest{StreamKey: k, allowance: release})
 }
 
-// openReserved opens the feed of k for v. release, which may be nil, gives up its share of the pre-admission quota.
-func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, k StreamKey, release func()) (*Feed, error) {
+// openReserved opens a feed for v, which has its share of the pre-admission quota.
+func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, req feedOpenRequest) (*Feed, error) {
 	isEdge := v.Peer && !v.OldProcess // no edge dials an old process, so it closes no loop
-	f, err := r.open(ctx, feedOpenRequest{StreamKey: k, forPeer: isEdge, via: v.Via, allowance: release})
+	req.forPeer, req.via = isEdge, v.Via
+	f, err := r.open(ctx, req)
+	if err == nil && f.IsGuarded() && (v.Peer || !f.isPlaying(v)) { // a player's renewals offer its credential
+		f.offerCredential(req.credential)
+	}
 	switch {
 	case IsLoginRefused(err):
-		r.negative.demanded.Add(k.Path, time.Now())
+		r.negative.demanded.Add(req.Path, time.Now())
 	case err != nil:
 	case isEdge && !f.canServePeer(ctx):
 		err = &proxy.Refusal{Reason: proxy.PeerChain}
 	case f.isOrphaned():
 		err = &proxy.Refusal{Reason: proxy.NoOrigin}
-	default:
+	case f.hasLink:
 		err = f.CheckViewer(ctx, v)
 	}
 	return f, err
@@ -192,7 +192,16 @@ type feedOpenRequest struct {
 	via       string // the request's Via header
 	allowance func() // releases the share that a new feed takes over; may be nil
 
-	isTentative bool // see WithTentative
+	credential  Credential // of a new feed whose key has a marker
+	needsQuery  bool       // the origin refuses the bare name
+	isTentative bool       // see WithTentative
+}
+
+func (req feedOpenRequest) queryLimit() int {
+	if req.needsQuery {
+		return maxLinks
+	}
+	return maxQueries
 }
 
 func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error) {
@@ -242,12 +251,7 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, isNew bool, err error) {
 	for {
 		f, isNew, err = r.findOrAdd(req)
-		switch {
-		case errors.Is(err, errTooManyQueries):
-			r.cfg.Log.Warn("too many different queries for one path; add parameters that do not select a stream to "+
-				"-cache.ignore-query",
-				zap.String("path", req.Path), zap.Int("streams", maxQueries))
-		case errors.Is(err, errQueryPending):
+		if errors.Is(err, errQueryPending) {
 			if proxy.Wait(ctx, f.opened) {
 				continue
 			}
@@ -272,13 +276,13 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 			return nil, false, &proxy.Refusal{Reason: proxy.PeerChain}
 		}
 		return old, false, nil
-	case !old.isOpening() && isCached(old.err): // or is about to be
+	case !old.isOpening() && old.isCached(old.err): // or is about to be
 		return nil, false, old.err
 	}
 	if err := r.negative.get(req.StreamKey); err != nil && !isPublished && upstream == nil {
 		return nil, false, err
 	}
-	if pending, err := r.makeRoom(req.StreamKey); err != nil {
+	if pending, err := r.makeRoom(req); err != nil {
 		return pending, false, err
 	}
 	if f = newFeed(r, req); upstream != nil {
@@ -292,6 +296,10 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 const (
 	maxQueries = 8  // with a query, for each host name
 	maxHosted  = 64 // with a host name
+
+	// If the origin refuses the bare name, each viewer may need a pull. These then replace the limits above.
+	maxLinks     = 256
+	maxNodeLinks = 1024 // of all paths
 )
 
 var (
@@ -299,18 +307,36 @@ var (
 	errQueryPending   = errors.New("other queries of the path are still opening")
 )
 
-// makeRoom checks that a new feed for k would exceed neither maxQueries nor maxHosted. r.mu must be held.
-func (r *Registry) makeRoom(k StreamKey) (pending *Feed, err error) {
-	host := k.Connect().Host
+// makeRoom checks that a new feed would exceed none of these limits. r.mu must be held.
+func (r *Registry) makeRoom(req feedOpenRequest) (pending *Feed, err error) {
+	k, host := req.StreamKey, req.Connect().Host
+	if req.needsQuery {
+		if r.countLinks() >= maxNodeLinks {
+			return nil, &proxy.Refusal{Reason: proxy.TooMany, Err: errTooManyQueries}
+		}
+		return r.makeRoomAmong(k, maxLinks, func(o StreamKey) bool { return o.Query != "" && !o.IsInput() })
+	}
 	pending, err = r.makeRoomAmong(k, maxQueries, func(o StreamKey) bool {
 		c := o.Connect()
 		hasQuery := o.OriginQuery() != "" || c.AppSuffix != ""
-		return hasQuery && !o.IsInput() && c.Host == host
+		return hasQuery && !o.IsInput() && !o.isPersonal() && c.Host == host
 	})
 	if err != nil {
 		return pending, err
 	}
-	return r.makeRoomAmong(k, maxHosted, func(o StreamKey) bool { return o.Connect().Host != "" })
+	return r.makeRoomAmong(k, maxHosted, func(o StreamKey) bool { return o.Connect().Host != "" && !o.isPersonal() })
+}
+
+// countLinks returns the number of feeds that count toward maxNodeLinks. r.mu must be held.
+func (r *Registry) countLinks() (n int) {
+	for _, feeds := range r.feeds {
+		for _, f := range feeds {
+			if f.needsQuery {
+				n++
+			}
+		}
+	}
+	return n
 }
 
 // makeRoomAmong applies a limit to the path's feeds that count. It first ends those that have no viewers.
@@ -376,15 +402,19 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 	if r.feeds[f.Path] = slices.Delete(r.feeds[f.Path], i, i+1); len(r.feeds[f.Path]) == 0 {
 		delete(r.feeds, f.Path)
 	}
-	if isCached(openErr) {
+	if f.isCached(openErr) {
 		r.negative.add(f.StreamKey, openErr)
 	}
 	return true
 }
 
 // isCached reports whether err is the error of a feed that is returned to later requests too. A place in a channel list
-// may become free at any moment, and other requests wait longer than a tentative one.
-func isCached(err error) bool {
+// may become free at any moment, and other requests wait longer than a tentative one. A denial of one viewer's
+// credential says nothing about the next.
+func (k StreamKey) isCached(err error) bool {
+	if k.IsGuarded() && isDenial(err) {
+		return false
+	}
 	return err != nil && !errors.Is(err, errListFull) && !errors.Is(err, ErrOriginsSilent)
 }
 

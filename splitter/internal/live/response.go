@@ -14,8 +14,12 @@ const responseQuery = "weir-response="
 
 // ResponseKey returns the key of the feed that carries an HTTP origin's endless response to a request for u. Only the
 // viewers of that URL and other edges read it.
-func (r *Registry) ResponseKey(u *url.URL) StreamKey {
-	return StreamKey{u.Path, responseQuery + url.QueryEscape(r.cfg.IgnoreQuery.Strip(u.RawQuery))}
+func (r *Registry) ResponseKey(v *proxy.Viewer, u *url.URL) StreamKey {
+	return r.guard(v, responseKey(u.Path, r.cfg.IgnoreQuery.Strip(u.RawQuery)))
+}
+
+func responseKey(path, query string) StreamKey {
+	return StreamKey{path, responseQuery + url.QueryEscape(query)}
 }
 
 // IsResponse reports whether k is a ResponseKey.
@@ -23,6 +27,7 @@ func (k StreamKey) IsResponse() bool { return strings.HasPrefix(k.Query, respons
 
 // OriginQuery returns the query that selects the stream at an origin. That of an RTMP application is a part of it.
 func (k StreamKey) OriginQuery() string {
+	k, _ = k.cutMarker()
 	if k.HasConnect() {
 		c, rest := CutConnect(k.Query)
 		_, appQuery, _ := strings.Cut(c.AppSuffix, "?")

@@ -127,6 +127,8 @@ type OpenSourceOptions struct {
 	Log     *zap.Logger   // for panics on the source's goroutines; may be nil
 	Query   string        // of the feed's key
 	Timeout time.Duration // for each response
+	// Credential is what an -origin gets for the feed.
+	Credential Credential
 	// IsReconnect reports that viewers are already watching, so the source should start at the live edge.
 	IsReconnect bool
 	// RefuseRelay makes a peer edge that has the stream from another edge count as a failure. It may have it from here.

@@ -7,31 +7,32 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/search"
+	"weir/proxy/verdict"
 )
 
-// The query of a feed may be a credential that the origin has checked for the viewer that started the pull. That
-// verdict admits further viewers only for a while. The next one then makes the feed ask again, on a connection of its
-// own, so that the pull and its viewers continue whatever the answer is.
+// An origin's verdict admits viewers only for a while. The registry then asks again, on a connection of its own, so
+// that the pull and its viewers continue whatever the answer is. A guarded feed needs a verdict for each viewer. Any
+// other feed whose query may be a credential has one for that link, which all its viewers share.
 
 const (
 	// VerdictTTL is how long an origin's acceptance or refusal of a link stands.
-	VerdictTTL = 30 * time.Second
+	VerdictTTL = verdict.TTL
 	// UnlimitedTTL is that of a link which the origin or a rule has declared public.
 	UnlimitedTTL = 365 * 24 * time.Hour
 	// VerdictHeader says in RTSP and HTTP responses how much longer the verdict stands, so that another edge or a lower
 	// tier does not start a VerdictTTL of its own. Its value is a time.Duration.
 	VerdictHeader = "Weir-Verdict"
 
-	// checkRetryDelay is how long the error of a check stands if the origin has given no verdict.
-	checkRetryDelay = 2 * time.Second
 	// acceptedWaitTimeout is how long a check may delay a client that is already playing.
 	acceptedWaitTimeout = time.Second
 )
 
-// A CheckFunc asks upstream whether a new viewer may play an open feed, and returns when that acceptance expires. Its
-// error is a *proxy.Refusal, and wraps that of ctx if the origin has not answered.
-type CheckFunc func(ctx context.Context, f *Feed) (expires time.Time, err error)
+// A CheckFunc asks upstream whether a viewer with the credential c may play f, and returns when that acceptance
+// expires. f need not be open. The error is a *proxy.Refusal or ErrVOD. It wraps that of ctx if f is open and the origin
+// has not answered.
+type CheckFunc func(ctx context.Context, f *Feed, c Credential) (expires time.Time, err error)
 
 // A PlayerOutput is an Output whose viewers make one request after another.
 type PlayerOutput interface {
@@ -39,17 +40,28 @@ type PlayerOutput interface {
 	HasPlayer(v *proxy.Viewer) bool
 }
 
-// A verdict is what an origin has last said about the query of a feed.
-type verdict struct {
-	wanted  chan struct{} // capacity 1; wakes runChecks
-	stopped chan struct{} // closed when runChecks has returned
+// A verdictSet holds what origins have last said, and the checks in progress.
+type verdictSet struct {
+	accepted *verdict.Table
+	failed   *hashlru.Map[verdict.Key, cachedError]
 
 	mu      sync.Mutex
-	expires time.Time // of the acceptance
-	err     error     // of the last check
-	retryAt time.Time // until when err stands
-	refusal error     // the last one since the acceptance; it outlasts an outage
-	pending *check    // may be nil
+	pending map[verdict.Key]*check
+}
+
+func newVerdictSet() *verdictSet {
+	return &verdictSet{
+		accepted: verdict.NewTable(), failed: hashlru.New[verdict.Key, cachedError](maxCached),
+		pending: map[verdict.Key]*check{},
+	}
+}
+
+// A question is what a check asks an origin.
+type question struct {
+	id         verdict.Key
+	key        StreamKey
+	credential Credential
+	feed       *Feed // nil unless one is open
 }
 
 // A check is one call of the CheckFunc, which all waiting viewers share.
@@ -59,21 +71,40 @@ type check struct {
 	err   error // set when done is closed
 }
 
-// newVerdict returns nil if no origin gets a query for f that may be a credential.
-func newVerdict(f *Feed) *verdict {
-	if f.reg.cfg.Check == nil || f.Asset != "" || publicParameters.Strip(f.OriginQuery()) == "" {
-		return nil
+func guardedQuestion(k StreamKey, c Credential, f *Feed) question {
+	return question{verdict.Key{Addr: c.addr, Credentials: c.header + "?" + c.key.Query, Scope: k.ID()}, k, c, f}
+}
+
+// linkID identifies the verdict on the feed's link, which ends with the feed.
+func (f *Feed) linkID() verdict.Key { return verdict.Key{Scope: f.loops.id} }
+
+// questionFor returns what the origin must have accepted for v, if anything. Other edges check the viewers of a guarded
+// feed themselves.
+func (f *Feed) questionFor(v *proxy.Viewer) (q question, isNeeded bool) {
+	switch {
+	case f.hasLink:
+		return question{f.linkID(), f.StreamKey, f.Credential(), f}, true
+	case f.IsGuarded() && !v.Peer:
+		return guardedQuestion(f.StreamKey, f.reg.CredentialOf(v, f.StreamKey), f), true
 	}
-	return &verdict{wanted: make(chan struct{}, 1), stopped: make(chan struct{})}
+	return q, false
+}
+
+// linkQuery returns the parameters that all viewers of f send to an origin, and that may be credentials.
+func (f *Feed) linkQuery() string {
+	if f.reg.cfg.Check == nil || f.Asset != "" || f.IsGuarded() {
+		return ""
+	}
+	return publicParameters.Strip(f.Credential().key.OriginQuery())
 }
 
 // RuleTTL returns for how long -rule lets an origin's acceptance of the feed stand, or 0 if it does not extend that.
 func (f *Feed) RuleTTL() time.Duration {
-	if f.verdict == nil || f.reg.cfg.Rules == nil {
+	if !f.hasLink || f.reg.cfg.Rules == nil {
 		return 0
 	}
 	rules := f.reg.cfg.Rules().AppendMatches(nil, f.Path)
-	if publicParameters.Strip(rules.Unkeyed().Strip(f.OriginQuery())) == "" {
+	if rules.Unkeyed().Strip(f.linkQuery()) == "" {
 		return UnlimitedTTL
 	}
 	if ttl, isSet := rules.TTL(); isSet && ttl > VerdictTTL {
@@ -82,83 +113,103 @@ func (f *Feed) RuleTTL() time.Duration {
 	return 0
 }
 
-// NoteAccepted records that upstream has accepted the feed's query, until the given time.
+// NoteAccepted records that upstream has accepted the feed's link, until the given time.
 func (f *Feed) NoteAccepted(expires time.Time) {
-	d := f.verdict
-	if d == nil {
-		return
-	}
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	if expires.After(d.expires) && expires.After(time.Now()) {
-		d.expires, d.refusal, d.retryAt = expires, nil, time.Time{}
+	if f.hasLink && expires.After(time.Now()) {
+		f.reg.verdicts.accepted.Accept(f.linkID(), expires)
+		f.reg.verdicts.failed.Remove(f.linkID())
 	}
 }
 
-// IsAccepted reports whether CheckViewer would admit any viewer at once.
-func (f *Feed) IsAccepted() bool { return f.verdict == nil || f.verdict.timeLeft() > 0 }
+// IsAccepted reports whether CheckViewer would admit v at once.
+func (f *Feed) IsAccepted(v *proxy.Viewer) bool {
+	q, isNeeded := f.questionFor(v)
+	return !isNeeded || f.reg.isAccepted(v, q)
+}
 
-// AddVerdictHeader passes the VerdictHeader to add, if the feed has a verdict.
-func (f *Feed) AddVerdictHeader(add func(name, value string)) {
-	if f.verdict != nil {
-		add(VerdictHeader, f.verdict.timeLeft().Truncate(time.Millisecond).String())
+// AddVerdictHeader passes the VerdictHeader to add, if v needs a verdict.
+func (f *Feed) AddVerdictHeader(v *proxy.Viewer, add func(name, value string)) {
+	if q, isNeeded := f.questionFor(v); isNeeded {
+		expires, _ := f.reg.verdicts.accepted.Use(q.id)
+		add(VerdictHeader, max(0, time.Until(expires)).Truncate(time.Millisecond).String())
 	}
 }
 
-func (d *verdict) timeLeft() time.Duration {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return max(0, time.Until(d.expires))
-}
-
-// CheckViewer returns a *proxy.Refusal unless the origin would let v play the open feed. Registry.OpenFor calls it, and
-// so must whatever serves a viewer from a feed that it has found in another way.
+// CheckViewer returns a *proxy.Refusal unless the origin would let v play the open feed. Registry.OpenFor does that
+// too. Whatever serves a viewer from a feed that it has found in another way must call it.
 //
 // If the origin gives no verdict in time, a player that was accepted before continues. So does another edge, which
 // learns from the VerdictHeader that it must not admit new viewers.
 func (f *Feed) CheckViewer(ctx context.Context, v *proxy.Viewer) error {
-	if f.verdict == nil {
-		return nil
+	if q, isNeeded := f.questionFor(v); isNeeded {
+		return f.reg.admit(ctx, v, q)
 	}
-	c, err := f.verdict.renew()
-	if c == nil && err == nil {
-		return nil
-	}
-	isPlaying := v.Peer || f.hasPlayer(v)
-	if c != nil {
-		err = f.verdict.await(ctx, c, isPlaying)
-	}
-	if err != nil && isPlaying {
-		return f.verdict.lastRefusal()
-	}
-	return err
+	return nil
 }
 
-func (f *Feed) hasPlayer(v *proxy.Viewer) bool {
+// isPlaying reports whether the request of v continues a playback. f may be nil.
+func (f *Feed) isPlaying(v *proxy.Viewer) bool {
+	if f == nil {
+		return false
+	}
 	out := findOutput[PlayerOutput](f)
-	return v.Route.Kind == proxy.RouteSegmented && out != nil && out.HasPlayer(v)
+	return v.Peer || v.Route.Kind == proxy.RouteSegmented && out != nil && out.HasPlayer(v)
 }
 
-// renew returns the result of the last check or, if that has expired, the check that replaces it.
-func (d *verdict) renew() (*check, error) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	now := time.Now()
-	switch {
-	case now.Before(d.expires):
-		return nil, nil
-	case now.Before(d.retryAt):
-		return nil, d.err
-	case d.pending == nil:
-		d.pending = &check{began: now, done: make(chan struct{})}
-		proxy.Notify(d.wanted)
+// isAccepted reports whether v need not wait for a check. It renews the verdict of a guarded feed's player in time.
+func (r *Registry) isAccepted(v *proxy.Viewer, q question) bool {
+	expires, isAdmitted := r.verdicts.accepted.Use(q.id)
+	if !q.key.IsGuarded() || !q.feed.isPlaying(v) {
+		return time.Now().Before(expires)
 	}
-	return d.pending, nil
+	if end := r.verdicts.accepted.BeginRenewal(q.id); end != nil {
+		r.startCheck(q, end)
+	}
+	return isAdmitted
 }
 
-// await returns the result of c.
-func (d *verdict) await(ctx context.Context, c *check, isPlaying bool) error {
-	if isPlaying {
+// mayContinue reports whether v plays on without a verdict. A link has no time limit, because its own pull may hold
+// the only session that the origin allows.
+func (r *Registry) mayContinue(v *proxy.Viewer, q question) bool {
+	if !q.feed.isPlaying(v) {
+		return false
+	}
+	if q.key.IsGuarded() {
+		return r.verdicts.accepted.IsInGrace(q.id)
+	}
+	expires, _ := r.verdicts.accepted.Use(q.id)
+	return !expires.IsZero()
+}
+
+// admit is CheckViewer for a question.
+func (r *Registry) admit(ctx context.Context, v *proxy.Viewer, q question) error {
+	if r.isAccepted(v, q) {
+		return nil
+	}
+	if err := r.ask(ctx, v, q); err != nil && !r.mayContinue(v, q) {
+		return err
+	}
+	return nil
+}
+
+var errNotChecked = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
+
+// ask returns the error of a recent check, or else the result of a new one.
+func (r *Registry) ask(ctx context.Context, v *proxy.Viewer, q question) (err error) {
+	if last, _ := r.verdicts.failed.Get(q.id); time.Now().Before(last.expires) {
+		return last.err
+	}
+	release := func() {} // any other feed has one check at a time
+	if q.key.IsGuarded() {
+		name := StreamKey{q.id.Scope, q.credential.Encode()}
+		if release, err = r.allowances.checks.acquire(ctx, q.id.Addr, name); err != nil {
+			return err
+		}
+	} else if q.feed != nil && q.feed.State() == Ended {
+		return errNotChecked
+	}
+	c := r.startCheck(q, release)
+	if r.mayContinue(v, q) {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithDeadline(ctx, c.began.Add(acceptedWaitTimeout))
 		defer cancel()
@@ -166,66 +217,105 @@ func (d *verdict) await(ctx context.Context, c *check, isPlaying bool) error {
 	select {
 	case <-c.done:
 		return c.err
-	case <-d.stopped:
-		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
+	case <-r.stopped:
+		return errNotChecked
 	case <-ctx.Done():
 		return proxy.Refused(ctx.Err())
 	}
 }
 
-func (d *verdict) lastRefusal() error {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	return d.refusal
-}
-
-// runChecks makes the checks that viewers want, until ctx is done.
-func (f *Feed) runChecks(ctx context.Context) {
-	d := f.verdict
-	defer close(d.stopped)
-	for proxy.Wait(ctx, d.wanted) {
-		expires, err := f.check(ctx)
-		f.NoteAccepted(expires)
-		d.finish(err, f.isRefusal(err))
+// startCheck returns the pending check of q. It calls release when a check that it has started ends, or else at once.
+func (r *Registry) startCheck(q question, release func()) *check {
+	c, isNew := r.verdicts.begin(q.id)
+	if !isNew {
+		release()
+		return c
 	}
+	run := func(ctx context.Context) {
+		defer release()
+		expires, err := r.check(ctx, q)
+		r.verdicts.record(q, expires, err)
+		r.verdicts.finish(q.id, err)
+	}
+	select {
+	case r.checks <- run:
+	case <-r.stopped:
+	}
+	return c
 }
 
-func (f *Feed) check(ctx context.Context) (expires time.Time, err error) {
+func (r *Registry) check(ctx context.Context, q question) (expires time.Time, err error) {
+	f := q.feed
+	if f == nil {
+		f = newUnlistedFeed(r, q.key)
+	}
 	defer proxy.Recover(f.Log, proxy.ScopeSource, func(cause error) {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: cause}
 	})
-	return f.reg.cfg.Check(ctx, f)
+	expires, err = r.cfg.Check(ctx, f, q.credential)
+	if err == nil && q.key.IsGuarded() {
+		expires = time.Now().Add(VerdictTTL) // whatever the response says, it concerns one viewer
+		f.offerCredential(q.credential)
+	}
+	return expires, err
 }
 
-// isRefusal reports whether the error of a check is a verdict. Many origins refuse a link by denying that they have the
-// stream, which is known to be untrue only while the feed is up.
-func (f *Feed) isRefusal(err error) bool {
-	if err == nil || errors.Is(err, context.DeadlineExceeded) {
+func (s *verdictSet) begin(id verdict.Key) (c *check, isNew bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	isNew = s.pending[id] == nil
+	if isNew {
+		s.pending[id] = &check{began: time.Now(), done: make(chan struct{})}
+	}
+	return s.pending[id], isNew
+}
+
+func (s *verdictSet) finish(id verdict.Key, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.pending[id].err = err
+	close(s.pending[id].done)
+	delete(s.pending, id)
+}
+
+// record stores the result of a check.
+func (s *verdictSet) record(q question, expires time.Time, err error) {
+	delay := verdict.RetryDelay
+	switch {
+	case err == nil:
+		s.accepted.Accept(q.id, expires)
+		return
+	case q.feed.isRefusal(err):
+		s.accepted.Revoke(q.id)
+		if !q.key.IsGuarded() { // a whole audience may have the link
+			delay = VerdictTTL
+		}
+	default:
+		s.accepted.Fail(q.id)
+	}
+	s.failed.Add(q.id, cachedError{err, time.Now().Add(delay)})
+}
+
+// isDenial reports whether err may be an origin's refusal of a credential. Many origins refuse one by denying that they
+// have the stream.
+func isDenial(err error) bool {
+	isSilence := errors.Is(err, ErrNotSent) || errors.Is(err, context.DeadlineExceeded)
+	if err == nil || isSilence {
 		return false
 	}
 	switch proxy.Refused(err).Reason {
 	case proxy.Forbidden, proxy.OriginRefused:
 		return true
 	case proxy.NotFound, proxy.OriginBad:
-		return f.State() == Up && AnswerOf(err).Verdict != search.Broken
+		return AnswerOf(err).Verdict != search.Broken
 	}
 	return false
 }
 
-// finish ends the pending check.
-func (d *verdict) finish(err error, isRefusal bool) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	d.err = err
-	switch {
-	case err == nil:
-		d.refusal = nil
-	case isRefusal:
-		d.refusal, d.retryAt = err, d.pending.began.Add(VerdictTTL)
-	default:
-		d.retryAt = time.Now().Add(checkRetryDelay)
-	}
-	d.pending.err = err
-	close(d.pending.done)
-	d.pending = nil
+// isRefusal reports whether the error of a check is a verdict. That the origin lacks the stream is known to be untrue
+// only while the feed is up. f may be nil.
+func (f *Feed) isRefusal(err error) bool {
+	isExplicit := IsLoginRefused(err) || proxy.Refused(err).Reason == proxy.Forbidden
+	isUp := f != nil && f.State() == Up
+	return isDenial(err) && (isExplicit || isUp)
 }

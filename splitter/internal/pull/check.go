@@ -15,16 +15,17 @@ var errNoVerdict = &proxy.Refusal{
 }
 
 // Check implements live.CheckFunc. It asks the server that the feed is pulled from, so that a cluster makes one request
-// for all its edges. It goes on to any origin if that server cannot be dialed, or is an edge without a verdict.
-func (u *Puller) Check(ctx context.Context, f *live.Feed) (expires time.Time, err error) {
+// for all its edges. It goes on to any origin if that server cannot be dialed, or is an edge without a verdict. The viewer of a
+// guarded feed is checked only at origins.
+func (u *Puller) Check(ctx context.Context, f *live.Feed, c live.Credential) (expires time.Time, err error) {
 	p := u.newSupervisor(f)
-	p.isCheck = true
+	p.checked = &c
 	defer p.closeCurrent()
 	w := proxy.DialRequest{Path: f.Path, Direct: true, AnySource: true}
-	if from := f.Origin(); from.IsPeer {
-		w.Edge = from.Name
-	} else {
+	if from := f.Origin(); !from.IsPeer {
 		w.Origin = from.Name
+	} else if !f.IsGuarded() {
+		w.Edge = from.Name
 	}
 	for {
 		conn, err := p.checkAt(ctx, w)
@@ -45,7 +46,11 @@ func (u *Puller) Check(ctx context.Context, f *live.Feed) (expires time.Time, er
 
 // checkAt is dialRequest for a check. The connection that it returns is closed, or nil.
 func (p *reconnectSupervisor) checkAt(ctx context.Context, w proxy.DialRequest) (*upstreamSession, error) {
-	ctx, cancel := context.WithTimeout(ctx, p.cfg.Timeout) // it precedes the timeout that takes silence for a 404
+	timeout := p.openTimeout()
+	if p.feed.IsOpen() {
+		timeout = p.cfg.Timeout // it precedes the timeout that takes silence for a 404
+	}
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	conn, err := p.dialRequest(ctx, w)
 	if err != nil {
@@ -54,11 +59,45 @@ func (p *reconnectSupervisor) checkAt(ctx context.Context, w proxy.DialRequest) 
 		}
 		return conn, err
 	}
-	conn.close()
+	defer conn.close()
+	if p.feed.IsGuarded() {
+		return conn, conn.tryPlay(ctx)
+	}
 	if conn.isPeer() && !conn.acceptedUntil.After(time.Now()) {
 		return conn, errNoVerdict
 	}
 	return conn, nil
+}
+
+// dialOrigin skips the node's older processes, which serve a guarded feed to this one without asking an origin.
+func (p *reconnectSupervisor) dialOrigin(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	for {
+		link, err := p.feed.Upstream.DialRTSP(ctx, w)
+		if err != nil || link.Mark == "" {
+			return link, err
+		}
+		link.Close()
+		if slices.Contains(w.Avoid, link.Origin) {
+			return nil, errNoVerdict
+		}
+		w.Avoid = append(slices.Clip(w.Avoid), link.Origin)
+	}
+}
+
+// tryPlay completes a check at an RTSP origin, which may describe a stream to anyone, and refuse only SETUP or PLAY.
+func (s *upstreamSession) tryPlay(ctx context.Context) error {
+	switch {
+	case !s.link.RTSP():
+		return nil
+	case s.sdp.IsVOD():
+		return live.ErrVOD
+	}
+	err := s.setUp(ctx)
+	if err == nil {
+		s.transport = live.TransportTCP // so that play does not wait for a packet
+		err = s.play(ctx, nil)
+	}
+	return s.forViewers(err)
 }
 
 // isRefusedByPeer reports whether err is the origin's refusal, as another edge passes it on.

@@ -199,7 +199,9 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 		if !ok {
 			return nil, err
 		}
+		credential := p.feed.Credential()
 		next, err := p.moveTo(ctx, conn, move.edge)
+		p.feed.NoteFailure(credential, err)
 		if err == nil {
 			p.move.since, p.move.next = time.Time{}, time.Time{}
 			p.feed.Log.Info("source moved", zap.String("from", conn.link.Origin),

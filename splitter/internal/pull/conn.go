@@ -28,6 +28,7 @@ type upstreamSession struct {
 	sup            *reconnectSupervisor
 	link           *proxy.Link
 	upstreamURL    *url.URL // the link's URL as the upstream returned it; nil after a redirect
+	credential     live.Credential
 	source         live.Source
 	sdp            *sdp.Session
 	missing        string // see live.TrackOmittingSource
@@ -82,7 +83,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	p := s.sup
 	_, claims := p.feed.Claim()
 	var hops []string
-	if !p.isCheck { // an upper tier would forget the pull's hops when the check ends
+	if p.checked == nil { // an upper tier would forget the pull's hops when the check ends
 		hops = p.feed.Hops(s.isPeer())
 	}
 	if !s.isPeer() {
@@ -92,7 +93,8 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: !s.wantsGOPCache(),
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
-		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.isCheck, OnVerdict: s.noteVerdictTTL,
+		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
+		Credential: s.credential,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {
@@ -104,7 +106,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		return toRefusal(fmt.Errorf("describe at %s: %w", s.link.Origin, outcome.AtOrigin(s.link.Origin, err)))
 	}
 	s.source = source
-	if p.isCheck {
+	if p.checked != nil && !s.link.RTSP() {
 		return nil
 	}
 	if partial, ok := source.(live.TrackOmittingSource); ok {
@@ -136,7 +138,7 @@ func (s *upstreamSession) handOver() *proxy.DescribeResult {
 	s.sup.current = nil
 	link := *s.link
 	link.URL = s.upstreamURL
-	d.Link, d.Query = &link, s.sup.feed.OriginQuery()
+	d.Link, d.Query = &link, s.credential.Key().OriginQuery()
 	return d
 }
 

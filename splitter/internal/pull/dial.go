@@ -123,9 +123,13 @@ func (p *reconnectSupervisor) dialOnce(
 	var link *proxy.Link
 	var err error
 	successor, began := p.feed.Successor(), time.Now()
-	if successor != nil {
+	switch {
+	case p.checked != nil && p.feed.IsGuarded():
+		successor = nil
+		link, err = p.dialOrigin(ctx, w)
+	case successor != nil:
 		link, err = successor.DialSuccessor(ctx, w.Path, p.outage.failed)
-	} else {
+	default:
 		link, err = p.feed.Upstream.DialRTSP(ctx, w)
 	}
 	if err != nil {
@@ -181,6 +185,10 @@ func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
 func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *upstreamSession {
 	u, given := *link.URL, link.URL
 	link.URL = &u
+	credential := p.feed.Credential()
+	if p.checked != nil {
+		credential = *p.checked
+	}
 	switch {
 	case target != nil:
 		given = nil
@@ -188,11 +196,12 @@ func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *ups
 	case link.Mark != "":
 		u.RawQuery = cmp.Or(u.RawQuery, p.feed.UpstreamQuery())
 	case !p.feed.IsInput():
-		u.RawQuery = p.feed.QueryFor(&u)
+		u.RawQuery = credential.Key().QueryFor(&u)
 	}
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
+		credential: credential,
 	}
 	if proxy.Schemes[u.Scheme].Protocol == "rtmp" && p.mayUseRTMP() {
 		conn.onFound = func() {}

@@ -103,8 +103,8 @@ type reconnectSupervisor struct {
 	feed    *live.Feed
 	current *upstreamSession // the open connection, or nil
 
-	isCheck      bool // the connections are those of Check, and never play
-	isUDPBlocked bool // TransportAuto has fallen back to TCP, and keeps to that
+	checked      *live.Credential // set if the connections are those of Check, which deliver no media
+	isUDPBlocked bool             // TransportAuto has fallen back to TCP, and keeps to that
 	// by source.FailoverOrigin.Server: when a trial pull last displaced the feed's connection
 	exclusive map[string]time.Time
 

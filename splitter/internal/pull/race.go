@@ -195,6 +195,9 @@ func (r *originRace) decide(e *raceEntry) {
 func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 	repeat, began := time.NewTicker(repeatInterval), time.Now()
 	defer repeat.Stop()
+	// To the search, a refused credential looks like a missing stream, so strangers may have spent its budget. An origin
+	// that stays silent has accepted the credential, which then earns one round free of charge.
+	hasFreeRound := r.sup.feed.HasCredential()
 	for searched != nil || r.isOpen() {
 		isSilent := searched == nil && !proxy.IsClosed(r.decided) && time.Since(began) >= silenceDelay
 		if isSilent && r.describing.Load() == 0 && !r.sup.outwaitsSilence() {
@@ -207,7 +210,9 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 			searched = nil
 		case <-r.changed:
 		case <-repeat.C:
-			if r.sup.hasPlayed && time.Since(began) < r.sup.cfg.Timeout {
+			isReconnecting := r.sup.hasPlayed && time.Since(began) < r.sup.cfg.Timeout
+			if isReconnecting || hasFreeRound && r.isOpen() {
+				hasFreeRound = false
 				r.enterAll()
 			}
 		}
@@ -220,7 +225,7 @@ func (p *reconnectSupervisor) outwaitsSilence() bool {
 	if p.hasPlayed {
 		return !p.hasEncoderChanged()
 	}
-	return p.feed.NoteSilence()
+	return p.checked != nil || p.feed.NoteSilence()
 }
 
 // isOpen reports whether a session still waits for the stream, and no origin has said where that is.

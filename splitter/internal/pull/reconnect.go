@@ -57,7 +57,9 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 			return nil
 		}
 		p.outage.tries++
+		credential := p.feed.Credential()
 		conn, err := p.redial(ctx)
+		p.feed.NoteFailure(credential, err)
 		switch {
 		case err == nil:
 			p.feed.Log.Info("source reconnected", zap.String("origin", conn.link.Origin),

@@ -124,7 +124,7 @@ func answerInPlaceOf(err error) search.Answer {
 // unless the edge has sent none, or the origin has checked a key in the viewer's query.
 func (s *upstreamSession) forViewers(err error) error {
 	isAnonymous := s.link.URL.User == nil
-	isViewerRefused := isAnonymous || s.sup.feed.OriginQuery() != ""
+	isViewerRefused := isAnonymous || s.sup.feed.OriginQuery() != "" || s.sup.feed.HasCredential()
 	if s.isRTMPOrigin() && live.IsLoginRefused(err) && isViewerRefused {
 		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
 	}
@@ -138,7 +138,8 @@ func (s *upstreamSession) forViewers(err error) error {
 			Reason: proxy.Forbidden, Err: fmt.Errorf("%w: %w", live.ErrViewerChallenged, errors.Unwrap(err)),
 			Detail: "the origin requires credentials, which only RTSP viewers can pass to it",
 		}
-	case res.Code == http.StatusForbidden && isViewerRefused:
+	case res.Code == http.StatusForbidden && isViewerRefused,
+		res.Code == http.StatusUnauthorized && s.sup.feed.IsGuarded():
 		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
 	case live.AnswerOf(err).Verdict == search.Full && res.Code != http.StatusServiceUnavailable:
 		return &proxy.Refusal{Reason: proxy.Full, RetryAfter: max(res.RetryAfter, retryAfter), Err: errors.Unwrap(err)}

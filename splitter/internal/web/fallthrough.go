@@ -62,7 +62,7 @@ func (s *Router) tryFile(
 	timer := time.AfterFunc(s.FileTimeout, func() {
 		defer close(checked)
 		defer proxy.Recover(s.cfg.Log, proxy.ScopeHTTP, nil)
-		if !o.wasPresent && o.state.Load() == filePending && s.isLive(ctx, r.URL.Path, route) &&
+		if !o.wasPresent && o.state.Load() == filePending && s.isLive(ctx, r, route) &&
 			o.state.CompareAndSwap(filePending, fileTimedOut) {
 			cancel()
 		}

@@ -52,7 +52,7 @@ func (s *Router) WithFeed(serve func(http.ResponseWriter, *http.Request, *live.F
 		f, err := s.OpenFeed(r.Context(), v)
 		switch {
 		case err == nil:
-			f.AddVerdictHeader(w.Header().Set)
+			f.AddVerdictHeader(v, w.Header().Set)
 			serve(w, r, f)
 		case s.IsForNextMode(r, err) &&
 			(proxy.Refused(err).Reason != proxy.NotFound || !s.cfg.Feeds.IsSource(v.Route.Stream)):
@@ -112,6 +112,9 @@ func WriteBody(
 	h.Set("Content-Length", strconv.Itoa(size))
 	h.Set("Access-Control-Allow-Origin", "*")
 	h.Set("Cache-Control", CacheControl(ttl))
+	if v := proxy.ViewerFrom(r.Context()); KeyOf(v).IsPrivate() && !v.Peer {
+		h.Set("Cache-Control", "private, max-age="+strconv.Itoa(int(ttl/time.Second)))
+	}
 	if r.Method == http.MethodHead {
 		return 0
 	}

@@ -214,12 +214,12 @@ func (s *Router) reserved(suffix string) *Route {
 	return nil
 }
 
-// playerParameters are the query parameters that are meant for the player, and not for the origin.
-var playerParameters = append(proxy.QueryFilter{"_hls_*", manifest.SwitchingParameter}, page.PlayerParams...)
+// PlayerParameters are the query parameters that are meant for the player, and not for the origin.
+var PlayerParameters = append(proxy.QueryFilter{"_hls_*", manifest.SwitchingParameter}, page.PlayerParams...)
 
 // FeedKey returns the key of the feed that a viewer reads by route.
 func (s *Router) FeedKey(v *proxy.Viewer, route proxy.Route) live.StreamKey {
-	return s.cfg.Feeds.ViewerKey(v, route.Stream, playerParameters.Strip(v.Query))
+	return s.cfg.Feeds.ViewerKey(v, route.Stream, PlayerParameters.Strip(v.Query))
 }
 
 // StreamViewer returns a copy of v that admission control counts as a viewer of the feed k.

@@ -229,7 +229,7 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 func (s *Router) authorized(route proxy.Route, entry *Route) Handler {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		var serve Handler
-		v, err := s.authorize(r.Context(), route)
+		v, err := s.authorize(r.Context(), r.Header, route)
 		if err == nil {
 			serve, err = s.liveOrPast(v, entry)
 		}
@@ -257,8 +257,8 @@ func (s *Router) liveOrPast(v *proxy.Viewer, entry *Route) (Handler, error) {
 }
 
 // authorize returns the StreamViewer of a request, and an error if its credentials do not cover the stream of route.
-func (s *Router) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewer, error) {
-	v := proxy.ViewerFrom(ctx)
+func (s *Router) authorize(ctx context.Context, h http.Header, route proxy.Route) (*proxy.Viewer, error) {
+	v := live.WithHeader(proxy.ViewerFrom(ctx), h)
 	v = StreamViewer(v, route, s.FeedKey(v, route))
 	if v.StreamCheck != nil {
 		return v, v.StreamCheck.CheckStream(ctx, v)
@@ -268,10 +268,10 @@ func (s *Router) authorize(ctx context.Context, route proxy.Route) (*proxy.Viewe
 
 // isLive reports whether the splitter can serve a request itself, so that it need not keep waiting for the next mode to
 // look for a file. It may start the feed.
-func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) bool {
+func (s *Router) isLive(ctx context.Context, r *http.Request, route proxy.Route) bool {
 	switch {
 	case route.Stream == "": // an origin's home page or list may be slow; other such requests are redirects to a stream
-		return path != "/" && route.Kind != proxy.RouteChannelList
+		return r.URL.Path != "/" && route.Kind != proxy.RouteChannelList
 	case route.Kind == proxy.RoutePublish:
 		return true
 	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
@@ -279,12 +279,12 @@ func (s *Router) isLive(ctx context.Context, path string, route proxy.Route) boo
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):
 		return false
 	}
-	v, err := s.authorize(ctx, route)
+	v, err := s.authorize(ctx, r.Header, route)
 	if err != nil {
 		return false
 	}
 	if route.Kind == proxy.RoutePreview {
-		return s.cfg.Feeds.Active(KeyOf(v)) != nil || s.cfg.Feeds.IsSource(route.Stream)
+		return s.cfg.Feeds.Active(s.cfg.Feeds.KeyFor(v, KeyOf(v))) != nil || s.cfg.Feeds.IsSource(route.Stream)
 	}
 	_, err = s.OpenFeed(ctx, v)
 	return err == nil

@@ -141,7 +141,7 @@ func (o *feedOutput) watch() {
 
 // endedStream returns that of the stream that v requests and may play, or nil. It waits for an output that is closing.
 func (s *server) endedStream(ctx context.Context, v *proxy.Viewer) *endedStream {
-	found, ok := s.watched.Load(web.KeyOf(v))
+	found, ok := s.watched.Load(s.Feeds.KeyFor(v, web.KeyOf(v)))
 	if !ok {
 		return nil
 	}
@@ -193,6 +193,9 @@ func (s *server) serveEnded(w http.ResponseWriter, r *http.Request) bool {
 	defer ticket.Close()
 	if v.Peer {
 		w.Header().Set(continuityHeader, e.continuity.String())
+	}
+	if query := s.playerQuery(v, s.Feeds.KeyFor(v, web.KeyOf(v)), v.Route.Suffix); query != "" {
+		a = withQuery(a, v.Route.Suffix, query)
 	}
 	n := writeResponse(w, r, encodedResponse{Response: *a})
 	ticket.Sent(n)

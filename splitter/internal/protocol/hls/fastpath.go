@@ -24,15 +24,18 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastR
 	if p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
 		return nil
 	}
-	n := s.Router.FeedKey(p.Viewer, route)
-	f := s.Feeds.Active(n)
-	if f == nil || !f.IsAccepted() {
+	if rule := s.Feeds.CredentialRule(route.Stream); rule != nil && len(rule.Headers)+len(rule.Cookies) > 0 {
 		return nil
 	}
+	n := s.Router.FeedKey(p.Viewer, route)
 	if n.Query != "" {
 		counted := *p
 		counted.Viewer = web.StreamViewer(p.Viewer, route, n)
 		p = &counted
+	}
+	f := s.Feeds.Active(s.Feeds.KeyFor(p.Viewer, n))
+	if f == nil || !f.IsAccepted(p.Viewer) {
+		return nil
 	}
 	out := s.outputs.Of(f)
 	x := out.players.begin(p.Viewer)
@@ -49,7 +52,8 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastR
 		r = &fastResponse{FastResponse: proxy.FastResponse{IsShared: true}}
 		r.Wait, r.Done = r.wait, r.done
 	}
-	r.fastRequest = fastRequest{s, out, x, ticket, route.Suffix, p.Query, p.AcceptEncoding, p.Head}
+	uriQuery := s.playerQuery(p.Viewer, f.StreamKey, route.Suffix)
+	r.fastRequest = fastRequest{s, out, x, ticket, route.Suffix, p.Query, p.AcceptEncoding, uriQuery, p.Head}
 	return &r.FastResponse
 }
 
@@ -68,6 +72,7 @@ type fastRequest struct {
 	ticket proxy.Ticket
 
 	name, query, acceptEncoding string
+	uriQuery                    string // see playerQuery
 	isHead                      bool
 }
 
@@ -80,7 +85,7 @@ func (r *fastResponse) wait(ctx context.Context) {
 		r.ticket.Failed()
 		encodeRefusal(&r.FastResponse, func(w http.ResponseWriter) { r.server.refuse(w, r.out.feed, err) })
 	} else {
-		e := r.out.gzip.encode(a, r.name, r.acceptEncoding)
+		e := r.out.gzip.encodeFor(a, r.name, r.acceptEncoding, r.uriQuery)
 		r.Header, r.Body = appendHeader(r.Header, &e), e.Pieces
 	}
 	if r.isHead {

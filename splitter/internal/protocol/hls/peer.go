@@ -216,7 +216,7 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 }
 
 func newPeerRequest(ctx context.Context, u *url.URL, state hls.PlaylistContinuity) *http.Request {
-	header := http.Header{continuityHeader: {state.String()}, "User-Agent": {"Weir"}}
+	header := http.Header{continuityHeader: {state.String()}, "User-Agent": {"Weir"}, live.CredentialHeader: {"1"}}
 	return (&http.Request{Method: http.MethodGet, URL: u, Header: header}).WithContext(ctx)
 }
 

@@ -247,7 +247,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	if v.Peer {
 		acceptEncoding = "" // a peerSegmentProvider passes the body on as it is
 	}
-	n := writeResponse(w, r, out.gzip.encode(a, name, acceptEncoding))
+	n := writeResponse(w, r, out.gzip.encodeFor(a, name, acceptEncoding, s.playerQuery(v, f.StreamKey, name)))
 	ticket.Sent(n)
 	p.meter.Sent(n)
 }

@@ -56,27 +56,36 @@ func (s *responseSharer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.next.ServeHTTP(w, r)
 		return
 	}
-	key := s.Feeds.ResponseKey(r.URL)
-	if f := s.Feeds.Active(key); f != nil && f.State() == live.Up {
+	v := live.WithHeader(proxy.ViewerFrom(r.Context()), r.Header)
+	key := s.Feeds.ResponseKey(v, r.URL)
+	isPersonal := s.isPersonal(r, key)
+	if f := s.Feeds.Active(key); f != nil && f.State() == live.Up && !isPersonal {
 		shared := sharedResponses.Of(f).Load()
-		if shared != nil && shared.suits(r) && f.CheckViewer(r.Context(), proxy.ViewerFrom(r.Context())) == nil {
+		if shared != nil && shared.suits(r) && f.CheckViewer(r.Context(), v) == nil {
 			shared.serve(w, r, f)
 			return
 		}
 	}
-	(&responseTap{ResponseWriter: w, sharer: s, req: r, key: key}).serve()
+	(&responseTap{ResponseWriter: w, sharer: s, req: r, viewer: v, key: key, isPersonal: isPersonal}).serve()
 }
 
-// personalHeaders are the request headers that ask for a response of the viewer's own.
-var personalHeaders = []string{"Authorization", "Cookie", "Upgrade"}
+// isPersonal reports whether r has a header that asks for a response of the viewer's own, and that no rule declares.
+func (s *responseSharer) isPersonal(r *http.Request, key live.StreamKey) bool {
+	hasLogin, hasCookie := r.Header["Authorization"] != nil, r.Header["Cookie"] != nil
+	if rule := s.Feeds.CredentialRule(key.Path); rule != nil && key.IsGuarded() {
+		hasLogin = hasLogin && !slices.Contains(rule.Headers, "Authorization")
+		hasCookie = hasCookie && !slices.Contains(rule.Headers, "Cookie") && rule.Cookies == nil
+	}
+	return hasLogin || hasCookie
+}
 
-// mayShare reports whether a pull would ask the origin for the same as r does.
+// mayShare reports whether a pull would ask the origin for the same as r does, apart from credentials.
 func (s *responseSharer) mayShare(r *http.Request) bool {
 	v, path, span := proxy.ViewerFrom(r.Context()), r.URL.Path, r.Header.Get("Range")
 	switch {
 	case r.Method != http.MethodGet, span != "" && span != "bytes=0-":
 	case v.Peer, v.Recorded, v.Route.Kind == proxy.RouteVOD:
-	case slices.ContainsFunc(personalHeaders, func(name string) bool { return r.Header[name] != nil }):
+	case r.Header["Upgrade"] != nil:
 	case playlist.Of(path).IsManifest(), r.URL.RawPath != "", !proxy.IsCleanPath(path):
 	default:
 		ttl, isSet := s.Rules().AppendMatches(nil, path).TTL()
@@ -111,12 +120,17 @@ const headSize, metadataSize = 4 << 10, 1 << 10
 
 // hasMovedOn probes a URL, and reports whether its response now starts with other media than head. That of a file, a
 // segment or a viewer's own session does not, however slowly it arrives.
-func (s *responseSharer) hasMovedOn(ctx context.Context, key live.StreamKey, head []byte) bool {
+func (s *responseSharer) hasMovedOn(ctx context.Context, v *proxy.Viewer, key live.StreamKey, head []byte) bool {
 	ctx, cancel := context.WithTimeout(ctx, openTimeout)
 	defer cancel()
 	req := &http.Request{
 		Method: http.MethodGet, URL: &url.URL{Path: key.Path, RawQuery: key.OriginQuery()},
 		Header: http.Header{"User-Agent": {"Weir"}},
+	}
+	if key.IsGuarded() {
+		c := s.Feeds.CredentialOf(v, key)
+		req.URL.RawQuery = c.Key().OriginQuery()
+		maps.Copy(req.Header, c.Header())
 	}
 	res, err := s.Upstream.RoundTrip(req.WithContext(ctx))
 	if err != nil {
@@ -132,9 +146,9 @@ func (s *responseSharer) hasMovedOn(ctx context.Context, key live.StreamKey, hea
 	return err == nil && !bytes.Equal(current[metadataSize:], head[metadataSize:])
 }
 
-// open returns the feed of key for the viewer in ctx, or nil if it cannot be pulled.
-func (s *responseSharer) open(ctx context.Context, key live.StreamKey) *live.Feed {
-	f, err := s.Feeds.OpenFor(ctx, proxy.ViewerFrom(ctx), key)
+// open returns the feed of key for v, or nil if it cannot be pulled.
+func (s *responseSharer) open(ctx context.Context, v *proxy.Viewer, key live.StreamKey) *live.Feed {
+	f, err := s.Feeds.OpenFor(ctx, v, key)
 	if err == nil {
 		return f
 	}
@@ -187,7 +201,7 @@ func (s *sharedResponse) suits(r *http.Request) bool {
 func (s *sharedResponse) serve(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 	r = r.Clone(r.Context())
 	r.URL.RawQuery = string(live.AudioOriginal) // the viewer's query is meant for the origin
-	f.AddVerdictHeader(w.Header().Set)
+	f.AddVerdictHeader(live.WithHeader(proxy.ViewerFrom(r.Context()), r.Header), w.Header().Set)
 	s.handler(&originHeaderWriter{ResponseWriter: w, origin: s.header}, r, f)
 }
 

@@ -43,7 +43,11 @@ type responseTap struct {
 	http.ResponseWriter
 	sharer *responseSharer
 	req    *http.Request
+	viewer *proxy.Viewer
 	key    live.StreamKey
+
+	isPersonal bool   // the viewer never moves
+	uncount    func() // see live.Registry.CountProxied; may be nil
 
 	hasHeader bool
 	header    http.Header // as the next mode has written it, if the response may be shared
@@ -74,6 +78,9 @@ func (t *responseTap) serve() {
 
 func (t *responseTap) serveNext() {
 	defer func() {
+		if t.uncount != nil {
+			t.uncount()
+		}
 		if t.resume == nil {
 			return
 		}
@@ -100,9 +107,17 @@ func (t *responseTap) WriteHeader(code int) {
 }
 
 func (t *responseTap) inspect(h http.Header) {
-	switch kind := h.Get("Content-Type"); {
-	case !fetch.IsShareable(h), t.sharer.Feeds.IsReserved(t.key.Path):
-	case fetch.HasAudioType(h) && slices.ContainsFunc(slices.Collect(maps.Keys(h)), isICYHeader):
+	if !fetch.IsShareable(h) || t.sharer.Feeds.IsReserved(t.key.Path) {
+		return
+	}
+	kind := h.Get("Content-Type")
+	isStation := fetch.HasAudioType(h) && slices.ContainsFunc(slices.Collect(maps.Keys(h)), isICYHeader)
+	if isStation || kind == "video/x-flv" || strings.EqualFold(kind, "video/mp2t") {
+		t.uncount = t.sharer.Feeds.CountProxied(t.viewer, t.key)
+	}
+	switch {
+	case t.isPersonal:
+	case isStation:
 		t.header = h.Clone()
 		t.joinStation()
 	case strings.HasPrefix(kind, "video/"), kind == "application/octet-stream", kind == "":
@@ -117,7 +132,7 @@ func (t *responseTap) joinStation() {
 	}
 	ctx, cancel := context.WithTimeout(t.req.Context(), openTimeout)
 	defer cancel()
-	f := t.sharer.open(ctx, t.key)
+	f := t.sharer.open(ctx, t.viewer, t.key)
 	if f == nil {
 		return
 	}
@@ -220,7 +235,7 @@ func (t *responseTap) prepare(ctx context.Context, stopped <-chan struct{}) {
 			return
 		}
 	}
-	f := t.sharer.open(ctx, t.key)
+	f := t.sharer.open(ctx, t.viewer, t.key)
 	if f == nil {
 		return
 	}
@@ -240,7 +255,7 @@ func (t *responseTap) isLive(ctx context.Context) bool {
 	if s.Feeds.Active(t.key) != nil {
 		return true
 	}
-	return age < maxProbeAge && s.claimProbe(t.key, age/2) && s.hasMovedOn(ctx, t.key, t.head)
+	return age < maxProbeAge && s.claimProbe(t.key, age/2) && s.hasMovedOn(ctx, t.viewer, t.key, t.head)
 }
 
 // writeUnits writes the complete units in b, and returns the rest. It stops at one after which the viewer has moved.

@@ -20,10 +20,8 @@ var errUnpublished = &live.SourceError{
 // openAtOrigin is Open for an -origin, which is healthy even if it lacks the stream. Few servers say that they do:
 // nginx-rtmp and SRS stay silent, MediaMTX disconnects, and an SRS cluster redirects.
 func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
-	if o.Feed != nil {
-		if err := o.Feed.CheckRTMP(); err != nil {
-			return nil, notFound(err)
-		}
+	if err := o.Credential.Key().CheckRTMP(); err != nil {
+		return nil, notFound(err)
 	}
 	waiting, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
@@ -35,7 +33,7 @@ func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) 
 	stop := context.AfterFunc(waiting, s.abort)
 	err = tags.awaitStream()
 	if !stop() {
-		return nil, notFound(errors.New("the origin does not send the stream"))
+		return nil, notFound(live.ErrNotSent)
 	}
 	if err != nil {
 		s.Close()

@@ -43,6 +43,7 @@ type connWriter struct {
 
 	progress  tcpAckProgress // used only by closeStalled
 	described live.StreamKey // of the last successful DESCRIBE; used only by the reading goroutine
+	describer *proxy.Viewer  // of that DESCRIBE, if its feed has a credential; likewise
 	// the VOD asset of the last request; used only by the reading goroutine. The pointer is weak, so that only sessions
 	// keep the asset's index in memory.
 	lastAsset weak.Pointer[vodStream]

@@ -198,6 +198,7 @@ func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	if _, isPast, _ := s.pastRequest(v); isPast {
 		return false
 	}
+	v = live.WithHeader(v, req.Header)
 	_, err := s.cfg.Feeds.OpenFor(ctx, v, s.cfg.Feeds.ViewerKey(v, v.Path, v.Query))
 	if stored, ok := errors.AsType[*live.SourceIsVODError](err); ok {
 		rc.SetDescribeResult(stored.Take())

@@ -114,20 +114,30 @@ func (s *pullSource) isConfirmed(query string) bool {
 	if (live.StreamKey{Query: query}).HasConnect() && h.Get(connectHeader) == "" {
 		return false
 	}
+	if (live.StreamKey{Query: query}).HasCredential() && h.Get(live.CredentialHeader) == "" {
+		return false
+	}
 	return query == "" || h.Get(queryHeader) == query
 }
 
 // header returns the request headers that identify this edge to a peer edge. After a reconnect, they also ask the peer
-// to skip its GOP cache, which this edge's viewers have already seen.
+// to skip its GOP cache, which this edge's viewers have already seen. An origin gets those of the credential.
 func (s *pullSource) header(method string) (h wire.Header) {
 	if method == "DESCRIBE" && len(s.opt.Hops) > 0 {
 		h.Add("Via", "RTSP/1.0 "+strings.Join(s.opt.Hops, ", RTSP/1.0 "))
 	}
-	if s.isPeer() {
-		h.Add("Weir-Peer", s.link.Mark)
-		if s.opt.IsReconnect && method == "PLAY" {
-			h.Add(startHeader, flow.StartEdge)
+	if !s.isPeer() {
+		for name, values := range s.opt.Credential.Header() {
+			h.Add(name, values[0])
 		}
+		return h
+	}
+	h.Add("Weir-Peer", s.link.Mark)
+	if s.opt.IsReconnect && method == "PLAY" {
+		h.Add(startHeader, flow.StartEdge)
+	}
+	if method == "DESCRIBE" && (live.StreamKey{Query: s.opt.Query}).HasCredential() {
+		h.Add(live.CredentialHeader, s.opt.Credential.Encode())
 	}
 	return h
 }

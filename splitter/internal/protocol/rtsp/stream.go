@@ -1,6 +1,7 @@
 package rtsp
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -44,13 +45,14 @@ func (r streamResolver) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Vie
 	} else if past != nil {
 		return past, nil
 	}
-	n := r.s.cfg.Feeds.ViewerKey(v, v.Path, c.Viewer().Taken.Strip(v.Query))
+	v.Taken = c.Viewer().Taken
+	n, asking := r.s.cfg.Feeds.ViewerKey(v, v.Path, v.Taken.Strip(v.Query)), v
 	// A SETUP URL is built from Content-Base, which omits the query because that may hold a token. Use the query of the
 	// preceding DESCRIBE.
 	if v.Method == "SETUP" && n.OriginQuery() == "" && own.described.Path == n.Path {
-		n = own.described
+		n, asking = own.described, cmp.Or(own.describer, v)
 	}
-	f, err := r.s.cfg.Feeds.OpenFor(ctx, v, n)
+	f, err := r.s.cfg.Feeds.OpenFor(ctx, asking, n)
 	switch {
 	case errors.Is(err, live.ErrVOD):
 		return nil, rtsp.ErrOtherMode
@@ -63,7 +65,10 @@ func (r streamResolver) Describe(ctx context.Context, c *rtsp.Conn, v *proxy.Vie
 		return nil, err
 	}
 	if v.Method == "DESCRIBE" {
-		own.described = f.StreamKey // for a peer, it may be an input
+		own.described, own.describer = f.StreamKey, nil // for a peer, it may be an input
+		if f.HasCredential() {
+			own.described, own.describer = n, v
+		}
 	}
 	return r.s.streams.Of(f), nil
 }
@@ -155,7 +160,10 @@ func (f *liveStream) Media() []sdp.Media { return f.Flow.Session().Media }
 
 // Describe implements rtsp.Stream.
 func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header) {
-	f.AddVerdictHeader(header.Add)
+	f.AddVerdictHeader(v, header.Add)
+	if v.Peer && f.HasCredential() {
+		header.Add(live.CredentialHeader, "1")
+	}
 	if v.Peer && f.Query != "" {
 		header.Add(queryHeader, f.Query)
 	}

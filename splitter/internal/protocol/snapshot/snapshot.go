@@ -72,7 +72,7 @@ func Register(cfg Config) (run func(context.Context)) {
 func (s server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	path, suffix := v.Route.Stream, v.Route.Suffix
-	f := s.Feeds.Active(web.KeyOf(v))
+	f := s.Feeds.Active(s.Feeds.KeyFor(v, web.KeyOf(v)))
 	if f != nil && f.State() == live.Ended { // it stays registered during its teardown
 		f = nil
 	}
