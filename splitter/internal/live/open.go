@@ -67,11 +67,14 @@ func (r *Registry) openSharedOrPersonal(ctx context.Context, v *proxy.Viewer, k,
 	if isKnown || wasRefused && r.Active(personal) != nil {
 		return r.openWith(ctx, v, personal, c)
 	}
-	f, err := r.openWith(ctx, v, k, Credential{})
-	if !isDenial(err) {
-		return f, err
+	f, sharedErr := r.openWith(ctx, v, k, Credential{})
+	if !isDenial(sharedErr) {
+		return f, sharedErr
 	}
-	f, err = r.openWith(ctx, v, personal, c)
+	f, err := r.openWith(ctx, v, personal, c)
+	if err != nil && errors.Is(sharedErr, ErrViewerChallenged) { // a relayed session may still play
+		return nil, sharedErr
+	}
 	if err != nil {
 		return f, err
 	}
@@ -109,7 +112,7 @@ func (r *Registry) openWith(ctx context.Context, v *proxy.Viewer, k StreamKey, c
 	}
 }
 
-// refusesBareName reports whether the origin serves the stream of k only with a query, which clients thus cannot invent.
+// refusesBareName reports whether the origin serves the stream of k only with a query.
 func (r *Registry) refusesBareName(ctx context.Context, v *proxy.Viewer, k StreamKey) bool {
 	bare := k.without(proxy.QueryFilter{"*"})
 	if k.IsResponse() || !r.isFromOrigin(k.Path) || r.Active(bare) != nil {

@@ -83,7 +83,8 @@ func (r *Registry) UnsharedAlerts() (all []alert.Alert) {
 			slices.SortFunc(conns, func(a, b *originConn) int { return a.since.Compare(b.since) })
 			all = append(all, alert.Alert{
 				Kind: alert.NotShared, Path: k.Path, Query: k.RedactedQuery(), Since: conns[minUnshared-1].since,
-				Message: fmt.Sprintf("the origin sends the stream %d times for %d viewers, whose requests differ in %q%s",
+				Message: fmt.Sprintf(
+					"the origin sends the stream %d times for %d viewers, whose requests differ in %q%s",
 					len(conns), viewers, strings.Join(names, ", "), r.sharingAdvice(k.Path, names)),
 			})
 		}

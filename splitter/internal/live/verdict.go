@@ -30,8 +30,8 @@ const (
 )
 
 // A CheckFunc asks upstream whether a viewer with the credential c may play f, and returns when that acceptance
-// expires. f need not be open. The error is a *proxy.Refusal or ErrVOD. It wraps that of ctx if f is open and the origin
-// has not answered.
+// expires. f need not be open. The error is a *proxy.Refusal or ErrVOD. It wraps that of ctx if f is open and the
+// origin has not answered.
 type CheckFunc func(ctx context.Context, f *Feed, c Credential) (expires time.Time, err error)
 
 // A PlayerOutput is an Output whose viewers make one request after another.

@@ -195,8 +195,8 @@ func (r *originRace) decide(e *raceEntry) {
 func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 	repeat, began := time.NewTicker(repeatInterval), time.Now()
 	defer repeat.Stop()
-	// To the search, a refused credential looks like a missing stream, so strangers may have spent its budget. An origin
-	// that stays silent has accepted the credential, which then earns one round free of charge.
+	// To the search, a refused credential looks like a missing stream, so strangers may have spent its budget. An
+	// origin that stays silent has accepted the credential, which then earns one round free of charge.
 	hasFreeRound := r.sup.feed.HasCredential()
 	for searched != nil || r.isOpen() {
 		isSilent := searched == nil && !proxy.IsClosed(r.decided) && time.Since(began) >= silenceDelay
