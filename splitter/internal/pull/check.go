@@ -15,8 +15,8 @@ var errNoVerdict = &proxy.Refusal{
 }
 
 // Check implements live.CheckFunc. It asks the server that the feed is pulled from, so that a cluster makes one request
-// for all its edges. It goes on to any origin if that server cannot be dialed, or is an edge without a verdict. The viewer of a
-// guarded feed is checked only at origins.
+// for all its edges. It goes on to any origin if that server cannot be dialed, or is an edge without a verdict.
+// The viewer of a guarded feed is checked only at origins.
 func (u *Puller) Check(ctx context.Context, f *live.Feed, c live.Credential) (expires time.Time, err error) {
 	p := u.newSupervisor(f)
 	p.checked = &c
