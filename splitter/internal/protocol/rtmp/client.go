@@ -179,7 +179,8 @@ func (c *client) checkStatus(r command) error {
 		return &statusError{r, &live.SourceError{
 			Reason: proxy.OriginDown, IsStreamOnly: true, Err: fmt.Errorf("the server sent %s: %w", code, io.EOF),
 		}}
-	case strings.HasSuffix(code, ".Rejected"), strings.HasSuffix(code, ".Unauthorized"):
+	case strings.HasSuffix(code, ".Rejected"), strings.HasSuffix(code, ".Unauthorized"),
+		r.field(1, "description") == "authentication failed": // MediaMTX sends it with NetStream.Play.Failed
 		reason = proxy.OriginRefused
 	case r.field(1, "level") != "error", code == "NetConnection.Call.Failed": // the latter for an optional command
 		return nil

@@ -200,6 +200,13 @@ func TestClientTakesResultsWithTransactionZero(t *testing.T) {
 	}
 }
 
+func TestMediaMTXRefusesAViewer(t *testing.T) {
+	err := new(client).checkStatus(parseCommand(status("error", "NetStream.Play.Failed", "authentication failed").Body))
+	if e, ok := errors.AsType[*live.SourceError](err); !ok || e.Reason != proxy.OriginRefused {
+		t.Errorf("got %v", err)
+	}
+}
+
 func TestServerErrorsHideTheStreamKey(t *testing.T) {
 	c := &client{endpoint: endpoint{key: "abcd-efgh?token=s3cret"}}
 	f := func(level, code string, want proxy.Reason) {
