@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"hash/crc32"
 	"net/http"
 	"strconv"
 	"strings"
@@ -29,6 +30,13 @@ func (v *viewerRequest) measureOffload() {
 	}
 }
 
+// addToChecksum covers the bytes of a response that may have been fetched because of this viewer's credentials.
+func (v *viewerRequest) addToChecksum(b []byte) {
+	if v.status.stored && (v.status.fwd == "vary-miss" || sharing.MayHaveCredential(v.key.Query)) {
+		v.checksum = crc32.Update(v.checksum, crc32.IEEETable, b)
+	}
+}
+
 func isMediaType(h http.Header) bool {
 	mediaType, _, _ := strings.Cut(h.Get("Content-Type"), ";")
 	return playlist.OfType(strings.ToLower(mediaType)) == playlist.Segment
@@ -53,6 +61,9 @@ func (v *viewerRequest) countFetch() {
 	}
 	if size, err := strconv.ParseInt(f.Header.Get("Content-Length"), 10, 64); err == nil {
 		f.Size = size
+	}
+	if f.Size == f.Bytes {
+		f.Checksum = v.checksum
 	}
 	v.c.offload.CountFetch(f)
 }

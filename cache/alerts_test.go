@@ -38,6 +38,7 @@ func TestAlertOnStreamsThatAreHardlyShared(t *testing.T) {
 		{target: "good-N.ts?token=V"}, // shared
 		{target: "V-N.ts?key=V"},      // each viewer has a title of its own
 		{target: "N.ts?lang=V"},
+		{target: "N.ts?camera=V"},
 	} {
 		t.Run(c.target+c.header, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
@@ -45,7 +46,7 @@ func TestAlertOnStreamsThatAreHardlyShared(t *testing.T) {
 					if !isGood(req) {
 						w.WriteHeader(http.StatusForbidden)
 					}
-					serveText("media", "Cache-Control", c.directives)(w, req)
+					serveText("media"+req.URL.Query().Get("camera"), "Cache-Control", c.directives)(w, req)
 				})
 				r.get("/tv/good.m3u8")
 				r.watch("/tv/"+c.target, c.header)

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -116,6 +117,7 @@ func TestVerdictCoversOneRendition(t *testing.T) {
 	for _, c := range []struct {
 		paid, other string
 		isOpen      bool // anyone gets the first file
+		takesAnyKey bool // likewise, with any key
 		want        int
 	}{
 		{paid: "/cam1-1.ts", other: "/cam1-2.ts", want: 200},
@@ -127,12 +129,14 @@ func TestVerdictCoversOneRendition(t *testing.T) {
 		{paid: "/film1.mp4", other: "/film2.mp4", want: 402},
 		{paid: "/ad.ts", other: "/cam2-1.ts", want: 402},
 		{paid: "/cam1-1.ts", other: "/cam1-2.ts", isOpen: true, want: 402},
+		{paid: "/cam1-1.ts", other: "/cam1-2.ts", takesAnyKey: true, want: 402},
 		{paid: "/init.mp4", other: "/cam2-1.ts", isOpen: true, want: 402},
 	} {
 		t.Run(c.paid+c.other, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
 				r := startPaywall(t, &paywall{admits: func(req *http.Request) bool {
-					return isGood(req) || req.URL.Path == c.paid && (c.isOpen || req.URL.RawQuery == "key=anna")
+					hasKey := req.URL.RawQuery == "key=anna" || c.takesAnyKey && req.URL.RawQuery != ""
+					return isGood(req) || req.URL.Path == c.paid && (c.isOpen || hasKey)
 				}}, "/cam1.m3u8", "/cam2.m3u8", "/a.mpd", c.paid, c.other)
 				r.expect(r.get(c.paid+"?key=anna"), 200, "*", "hit")
 				r.expect(r.get(c.other+"?key=anna"), c.want, "*", "")
@@ -144,7 +148,7 @@ func TestVerdictCoversOneRendition(t *testing.T) {
 func TestVerdictIsBoundToAllThatWasSent(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startPaywall(t, &paywall{}, "/a.mp4")
-		r.get("/a.mp4?key=good-first&CMCD=bl%3D100", "Cmcd-Request", "bl=100")
+		r.get("/a.mp4?key=good-first&CMCD=bl%3D100", "Cmcd-Request", "bl=100", "Cookie", "_ga_X=1")
 		r.expectOriginRequests("", 1)
 		r.get("/a.mp4?key=good-first&expires=1")
 		for _, name := range []string{clientHeader, "Cookie", "Authorization", "Referer", "User-Agent", "X-Viewer"} {
@@ -175,7 +179,7 @@ func TestVerdictIsRenewedInTheBackground(t *testing.T) {
 		p := &paywall{admits: func(req *http.Request) bool { return isGood(req) && !isRevoked.Load() }}
 		r := startPaywall(t, p, "/a.m3u8", "/a-1.ts")
 		p.delay.Store(int64(3 * time.Second))
-		if played := r.playUntilRefused(5 * time.Minute); played < 5*time.Minute || len(r.origin.requests("")) > 25 {
+		if played := r.playUntilRefused(5 * time.Minute); played < 5*time.Minute || len(r.origin.requests("")) > 3*11 {
 			t.Errorf("the viewer has played %v, for %d origin requests", played, len(r.origin.requests("")))
 		}
 		p.delay.Store(0)
@@ -288,7 +292,7 @@ func TestCredentialsAreNeitherStoredNorListed(t *testing.T) {
 // SRS has open segments, and MediaMTX protected ones with parts. Neither supports ranges.
 func TestChecksAreCheapWithoutRanges(t *testing.T) {
 	const parts = "#EXT-X-PART:DURATION=1,URI=\"part1.ts\"\n#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"part2.ts\"\n"
-	for isOpen, most := range map[bool]int{true: 2 + 5, false: 1 + 20} {
+	for isOpen, most := range map[bool]int{true: 2 + 5, false: 20} {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				if !isOpen && !isGood(req) {
@@ -305,9 +309,39 @@ func TestChecksAreCheapWithoutRanges(t *testing.T) {
 				}
 				pass(2 * time.Second)
 			}
-			if n := len(r.origin.requests("/1.ts")); n > most {
+			isRefused := func(req *http.Request) bool { return !isOpen && !isGood(req) }
+			if n := len(slices.DeleteFunc(r.origin.requests("/1.ts"), isRefused)); n > most {
 				t.Errorf("open: %v; 20 viewers have cost %d segments in two minutes", isOpen, n)
 			}
 		})
 	}
+}
+
+func TestDroppedViewerGetsNoGraceWhileOthersAreServed(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		var isRevoked atomic.Bool
+		r := startCacheWith(t, dropping(func(req *http.Request) bool {
+			return isRevoked.Load() && req.URL.RawQuery == "key=good1"
+		}), new(paywall).ServeHTTP)
+		r.setRules("/#credential=key")
+		r.expect(r.get("/a.mp4?key=good1"), 200, "*", "")
+		isRevoked.Store(true)
+		pass(verdict.TTL + time.Second)
+		r.expect(r.get("/a.mp4?key=good2"), 200, "*", "")
+		r.expect(r.get("/a.mp4?key=good1"), 502, "*", "")
+	})
+}
+
+func TestPreviewOpensNothingThatAnAddressHasOpened(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		const office = "198.51.100.1"
+		r := startPaywall(t, &paywall{admits: func(req *http.Request) bool {
+			return req.URL.Path == "/a-0.ts" || req.Header.Get("X-Forwarded-For") == office
+		}}, "/a.m3u8")
+		for n, want := range []int{200, 402, 402} {
+			r.expect(r.get(fmt.Sprintf("/a-%d.ts", n), clientHeader, office), 200, "*", "")
+			synctest.Wait()
+			r.expect(r.get(fmt.Sprintf("/a-%d.ts", n), clientHeader, "198.51.100.2"), want, "*", "")
+		}
+	})
 }

@@ -156,6 +156,9 @@ func (v *viewerRequest) forwardOwn(a *fillRequest) {
 // learnFromOwn records the response to an uncached request, and lets the viewers that wait for it continue.
 func (v *viewerRequest) learnFromOwn(res *http.Response) {
 	a := v.own
+	if v.hasLedFailure && a.IsAccepted(res) {
+		v.c.sharing.RecordNeedsOwn(&a.Request)
+	}
 	isProbeServed := a != nil && v.c.sharing.LearnFromOwn(&a.Request, res)
 	if isProbeServed && a.Class.IsManifest() && v.attempts.Left() > 1 {
 		// Its segments need the headers that a fill finds.
@@ -179,6 +182,11 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 		return v.followChecked(f, res)
 	case r.isForLeader && !isLeader:
 		return false, true
+	case r.mayBeRefusal() && v.mayNeedOwn(a):
+		closeBody(res)
+		v.hasLedFailure = isLeader
+		v.forwardOwn(a)
+		return true, true
 	case r.needsQuery && v.canAddQuery():
 		closeBody(res)
 		v.addQuery()
@@ -204,6 +212,15 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 	closeBody(res)
 	v.forwardOwn(a)
 	return true, true
+}
+
+// mayBeRefusal reports whether the fill has failed in a way in which some origins refuse.
+func (r *fillResult) mayBeRefusal() bool {
+	return r.outcome != outcomeStale && (r.status == http.StatusInternalServerError || sharing.IsDropped(r.err))
+}
+
+func (v *viewerRequest) mayNeedOwn(a *fillRequest) bool {
+	return v.attempts.Left() > 0 && v.c.sharing.MayNeedOwn(&a.Request)
 }
 
 // closeBody frees the connection of res, which may be nil, before the next request.

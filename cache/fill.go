@@ -59,6 +59,7 @@ type fillResult struct {
 	retryAfter time.Duration // see throttleDelay
 
 	isForLeader   bool      // the response says nothing about other viewers
+	cookies       []string  // for the leader, if the fill has had its own
 	acceptedUntil time.Time // of the leader of a checked fill
 }
 
@@ -158,6 +159,9 @@ func (f *cacheFill) run() {
 		return
 	}
 	f.result.status, f.result.isFailure = res.StatusCode, sharing.IsFailure(res)
+	if f.request.Header["Cookie"] != nil {
+		f.result.cookies = res.Header["Set-Cookie"]
+	}
 	f.result.retryAfter = throttleDelay(res)
 	t := &fillResponse{
 		cacheFill: f, ctx: ctx, res: res, body: idle.Wrap(res.Body), idle: idle, requestTime: requested,

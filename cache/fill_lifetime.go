@@ -143,6 +143,10 @@ func (t *fillResponse) bypassIfForEdge() bool {
 		}
 		return false
 	}
+	if a.OpensSession(t.res) && !a.IsFromPeer && !a.IsForLeader() {
+		t.finish(outcomeBypass, t.markUncacheable)
+		return true
+	}
 	if a.IsFromPeer || !sharing.ForbidsSharing(a.Class, t.res) { // a peer decides for its own viewers
 		return false
 	}

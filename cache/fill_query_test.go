@@ -13,6 +13,7 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/purge"
 	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 // requireToken serves the token of a request if it starts with "good", and otherwise responds with the status no.
@@ -215,4 +216,31 @@ func TestAudienceWaitsForTheProbes(t *testing.T) {
 			t.Errorf("100 viewers took %d requests", n)
 		}
 	})
+}
+
+// dropping makes an upstream fail some requests as the balancer does after a closed connection.
+func dropping(isDropped func(*http.Request) bool) func(proxy.Upstream) proxy.Upstream {
+	return func(u proxy.Upstream) proxy.Upstream {
+		return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+			if isDropped(req) {
+				return nil, &proxy.Refusal{Reason: proxy.OriginBad}
+			}
+			return u.RoundTrip(req)
+		}}
+	}
+}
+
+func TestRefusalThatLooksLikeAFailure(t *testing.T) {
+	for _, isDropped := range []bool{true, false} {
+		inBubble(t, func(t bubble) {
+			drop := dropping(func(req *http.Request) bool { return isDropped && !isGood(req) })
+			r := startCacheWith(t, drop, requireToken(500, ""))
+			for i := range 20 {
+				r.expect(r.get(fmt.Sprintf("/%d.ts?token=good%d", i/2, i)), 200, fmt.Sprint("good", i), "")
+			}
+			if n := r.metrics.originRequests.Load(); n != 20+sharing.MinRun {
+				t.Errorf("20 requests have cost %d", n)
+			}
+		})
+	}
 }

@@ -109,3 +109,28 @@ func TestPersonalURIsAreNotPrefetched(t *testing.T) {
 		r.expectOriginRequests("", 2)
 	})
 }
+
+func TestRedirectOpensASessionForTheViewer(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			http.Redirect(w, req, "/i.m3u8?sid="+req.Header.Get("X-Forwarded-For"), http.StatusFound)
+		})
+		if got := r.get("/i.m3u8", clientHeader, "192.0.2.9").Header.Get("Location"); got != "/i.m3u8?sid=192.0.2.9" {
+			t.Errorf("got %s", got)
+		}
+	})
+}
+
+func TestSegmentRenewsTheCookieThatItNeeds(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if !isGood(req) {
+				w.WriteHeader(http.StatusForbidden)
+			}
+			serveText("media", "Set-Cookie", "id=good2")(w, req)
+		})
+		if got := r.get("/1.ts", "Cookie", "id=good1").Header.Get("Set-Cookie"); got != "id=good2" {
+			t.Errorf("got %q", got)
+		}
+	})
+}

@@ -10,6 +10,7 @@ import (
 
 	"weir/cache/internal/purgelist"
 	"weir/cache/keys"
+	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy/optional"
@@ -121,7 +122,7 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.CachedObj
 		}
 		more = len(objects) >= limit
 		if !more {
-			objects = append(objects, o.status(m, now))
+			objects = append(objects, c.listedStatus(o, m, now))
 		}
 		return !more
 	}
@@ -148,6 +149,15 @@ func (c *Cache) objectFromStub(m *objectMetadata, chunks []int) *object {
 		o.MarkOnDisk(n)
 	}
 	return o
+}
+
+// listedStatus is status without the declared credentials of an object that was stored before their rule.
+func (c *Cache) listedStatus(o *object, m *objectMetadata, now time.Time) purge.CachedObjectStatus {
+	s, rule := o.status(m, now), c.optionsOf(keys.PathOf(m.Path)).credentials
+	if rule != nil && rule.AreIn(m.keyedQuery(), nil) {
+		s.Key = media.TrimQuery(s.Key) + " …"
+	}
+	return s
 }
 
 // status describes the object for the admin API.

@@ -30,8 +30,10 @@ type viewerRequest struct {
 	status cacheStatus
 	grant  *cors.Grant // for the response from an object; may be nil
 
-	sent      int64 // body bytes
-	hasFailed bool  // the response has an error status
+	sent      int64    // body bytes
+	checksum  uint32   // of those bytes; see addToChecksum
+	cookies   []string // that the origin has set for this viewer
+	hasFailed bool     // the response has an error status
 
 	sharedKey keys.Key
 	key       keys.Key // sharedKey, or the full key after addQuery
@@ -42,6 +44,7 @@ type viewerRequest struct {
 	own             *fillRequest // what a fill would have sent, if the viewer's own request follows a denial
 	endProbe        func()       // nil unless that request is a probe
 	hasAwaitedProbe bool
+	hasLedFailure   bool // see sharing.Memory.MayNeedOwn
 
 	claim        *credential.Claim // nil unless the option credential applies
 	refusedFills int
@@ -148,6 +151,9 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	case o != nil && f.usability != rules.Usable && m.isThrottled(now):
 		v.status = cacheStatus{hit: true, stale: true}
 		return v.respond(o, m, now)
+	case f.isServable() && m.Status == http.StatusInternalServerError && v.mayNeedOwn(v.fillRequest()):
+		v.forward("request", nil)
+		return true
 	case isStalePlaylist && !d.OnlyIfCached && !v.hasWaited:
 		return v.serveMiss(o, m, "stale", time.After(staleWait))
 	case f.usability != rules.MustValidate:
@@ -313,6 +319,9 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 		}
 		if f.result.object.meta.Load().isOutdatedFor(&v.byteRange) {
 			return false
+		}
+		if f.attempts == &v.attempts {
+			v.cookies = f.result.cookies
 		}
 		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored &&
 			!f.result.object.meta.Load().Verdict.Brief, f.result.outcome == outcomeStale

@@ -215,6 +215,9 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	}
 	h := v.w.Header()
 	v.c.setCommonHeader(h, m)
+	if v.cookies != nil {
+		h["Set-Cookie"] = v.cookies
+	}
 	if !v.isFromPeer() { // a peer chooses the lifetime itself
 		limitLiveLifetime(h, m, v.req.URL.RawQuery)
 	}

@@ -80,6 +80,7 @@ func (w *bodyWriter) write(p *store.ReadResult, from, n int64) (int64, error) {
 		return n, err
 	}
 	k, err := w.w.Write(p.Bytes[from : from+n])
+	w.addToChecksum(p.Bytes[from:][:k])
 	if p.Disk {
 		w.c.metrics.fromDisk.add(int64(k))
 	} else {

@@ -173,7 +173,7 @@ func (s *site) isOut(n int, at time.Duration) bool {
 
 // hasSession reports whether a request has the session that it needs.
 func (s *site) hasSession(req *http.Request) bool {
-	isOpen := path.Ext(req.URL.Path) == ".ts" && (s.Sessions == restreamer || s.Sessions == srs)
+	isOpen := path.Ext(req.URL.Path) == ".ts" && (s.Sessions == restreamer || s.Sessions == srs) || s.isPreview(req)
 	if s.Sessions == noSessions || isOpen || path.Base(req.URL.Path) == "index.m3u8" {
 		return true
 	}
@@ -186,10 +186,14 @@ func withoutSession(u *url.URL) string { return sessionID.ReplaceAllString(u.Pat
 
 var previews = regexp.MustCompile(`/([0-2]|9[7-9])\.ts`)
 
+func (s *site) isPreview(req *http.Request) bool {
+	return s.HasPreview && previews.MatchString(withoutSession(req.URL))
+}
+
 // admits reports whether the origins accept a request at a time.
 func (s *site) admits(req *http.Request, at time.Duration) bool {
 	isManifest := path.Ext(req.URL.Path) == ".m3u8"
-	if s.HasPreview && previews.MatchString(withoutSession(req.URL)) {
+	if s.isPreview(req) {
 		return true
 	}
 	if s.Check == noCheck || isManifest && !s.OnManifests || !isManifest && !s.OnSegments {

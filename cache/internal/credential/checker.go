@@ -5,13 +5,13 @@
 //
 // An acceptance covers that file. If the file is a segment, the check is then repeated without credentials:
 //
-//   - If the origin refuses that, the credentials have made the difference, and the verdict covers the rendition.
+//   - If the origin refuses that, and made-up credentials too, the verdict covers the rendition.
 //   - Otherwise the file is open, as a preview is, and says nothing about the credentials. The viewer then shares only
-//     the other open files of the rendition, which are fetched without credentials.
+//     the other open files of the rendition, which are fetched for a stranger at a reserved address.
 //
 // An origin that ignores Range sends a whole segment for each check. Two things limit that cost. A renewal asks for a
-// partial segment if the playlist has one, as that of MediaMTX does. And where segments are open, as at SRS, they are
-// fetched for a stranger at a reserved address. What that gets is public, and needs no check of any viewer.
+// partial segment if the playlist has one, as that of MediaMTX does. And where segments are open, as at SRS, what
+// the stranger gets is public, and needs no check of any viewer.
 //
 // Refusals are not remembered. Each refused request costs the origin one request, as it does without an edge.
 package credential
@@ -37,10 +37,9 @@ const (
 	renewalTimeout = 5 * time.Second
 	// maxExtensionWait is how long a request waits for the verdict on the viewer's previous segment to be extended.
 	maxExtensionWait = time.Second
-	// failurePause is how long no request without credentials is sent for a rendition after one has failed. Some
-	// origins answer them all with 500.
-	failurePause = 10 * time.Second
-	// maxRemembered bounds each table of renditions.
+	// extensionPause is how long each of a viewer's files is checked after its verdict could not be extended.
+	extensionPause = 15 * time.Second
+	// maxRemembered bounds each of the other tables.
 	maxRemembered = 1 << 14
 )
 
@@ -54,12 +53,14 @@ type Config struct {
 
 // A Checker makes the checks of one cache. It is safe for concurrent use.
 type Checker struct {
-	cfg         Config
-	seed        maphash.Seed
-	listed      *hashlru.Map[string, renditionID] // by the key ID of a segment or template
-	pausedUntil *hashlru.Map[renditionID, time.Time]
-	publicUntil *hashlru.Map[renditionID, time.Time] // the zero time once the origin has refused the stranger
-	parts       *hashlru.Map[renditionID, string]    // the name of the newest partial segment
+	cfg           Config
+	seed          maphash.Seed
+	listed        *hashlru.Map[string, renditionID] // by the key ID of a segment or template
+	verifiedUntil *hashlru.Map[string, time.Time]   // by key ID; see refusesWrongCredentials
+	servedAt      *hashlru.Map[string, time.Time]   // by sharing.GroupOf
+	pausedUntil   *hashlru.Map[verdict.Key, time.Time]
+	publicUntil   *hashlru.Map[renditionID, time.Time] // the zero time once the origin has refused the stranger
+	parts         *hashlru.Map[renditionID, string]    // the name of the newest partial segment
 
 	mu         sync.Mutex
 	extensions map[verdict.Key]chan struct{} // the pending ones; at most verdict.MaxRenewals
@@ -69,10 +70,12 @@ type Checker struct {
 func NewChecker(cfg Config) *Checker {
 	return &Checker{
 		cfg: cfg, seed: maphash.MakeSeed(), listed: hashlru.New[string, renditionID](maxListed),
-		pausedUntil: hashlru.New[renditionID, time.Time](maxRemembered),
-		publicUntil: hashlru.New[renditionID, time.Time](maxRemembered),
-		parts:       hashlru.New[renditionID, string](maxRemembered),
-		extensions:  map[verdict.Key]chan struct{}{},
+		verifiedUntil: hashlru.New[string, time.Time](maxRemembered),
+		servedAt:      hashlru.New[string, time.Time](maxRemembered),
+		pausedUntil:   hashlru.New[verdict.Key, time.Time](maxRemembered),
+		publicUntil:   hashlru.New[renditionID, time.Time](maxRemembered),
+		parts:         hashlru.New[renditionID, string](maxRemembered),
+		extensions:    map[verdict.Key]chan struct{}{},
 	}
 }
 
@@ -120,9 +123,14 @@ func (c *Checker) send(ctx context.Context, k check) (r result) {
 		r.expires = sharing.AcceptedAt(r.res.Header).Add(verdict.TTL)
 		if r.expires.After(time.Now()) { // otherwise an upper tier has no verdict either
 			r.answer = accepted
+			c.noteServed(k.request)
 		}
 	}
 	return r
+}
+
+func (c *Checker) noteServed(r *sharing.Request) {
+	c.servedAt.Add(sharing.GroupOf(r.Key, r.Path), time.Now())
 }
 
 // hasSize reports whether a response may be for a file of the given size.

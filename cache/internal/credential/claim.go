@@ -20,7 +20,7 @@ type scope uint8
 const (
 	oneFile     scope = iota
 	openFiles         // those of the rendition that the origin gives to anyone
-	publicFiles       // likewise, at any address; this is no verdict on the viewer
+	publicFiles       // likewise, with any Referer; this is no verdict on the viewer
 	allFiles          // of the rendition
 )
 
@@ -33,6 +33,7 @@ type Claim struct {
 	rendition   renditionID
 	held        scope // oneFile unless the viewer had a verdict on the rendition when the request began
 	expires     time.Time
+	isRepeat    bool // the origin has refused the file to a stranger
 }
 
 // Begin returns the claim of a checked request.
@@ -84,7 +85,7 @@ func (k *Claim) IsWithoutCredentials() bool { return k.held == openFiles || k.he
 // WithCredentials returns the claim to continue with after the origin has refused a Request without them.
 func (k *Claim) WithCredentials() *Claim {
 	own := *k
-	own.held = oneFile
+	own.held, own.isRepeat = oneFile, k.IsWithoutCredentials()
 	return &own
 }
 
@@ -93,7 +94,7 @@ func (k *Claim) Request() sharing.Request {
 	r := k.own
 	switch k.held {
 	case openFiles:
-		return r.WithoutCredentials()
+		return r.ForAnyAddress()
 	case publicFiles:
 		return r.ForAnyone()
 	case allFiles:
@@ -105,7 +106,11 @@ func (k *Claim) Request() sharing.Request {
 // Accept records that the origin has served Request. Another edge that serves it from its cache reports a verdict
 // that has expired, which must not start a grace period.
 func (k *Claim) Accept(expires time.Time) {
-	if !k.own.IsFromPeer && k.held != allFiles && expires.After(time.Now()) {
+	if !expires.After(time.Now()) {
+		return
+	}
+	k.checker.noteServed(&k.own)
+	if !k.own.IsFromPeer && k.held != allFiles {
 		k.verdicts.Accept(k.fileKey(), expires)
 	}
 }
@@ -172,7 +177,7 @@ func (k *Claim) decideFile(ctx context.Context, size int64, attempts *search.Att
 		r.close()
 		k.Refuse(sharing.Denied)
 		return k.WithCredentials().Decide(ctx, size, attempts)
-	case r.answer == refused:
+	case r.answer == refused, k.isDropped(r, rendition), k.isDropped(r, file):
 		k.Refuse(sharing.Denied)
 	case ctx.Err() != nil: // a viewer that hangs up must not start its own grace period
 	case k.verdicts.Fail(rendition) || k.verdicts.Fail(file):
@@ -208,11 +213,11 @@ func (k *Claim) renew(size int64) {
 		r := k.checker.send(ctx, check{request: &k.own, size: size, timeout: renewalTimeout})
 		r.close()
 		switch {
-		case r.answer == noVerdict:
-			k.verdicts.Fail(key)
-		case r.answer == refused:
+		case r.answer == refused || k.isDropped(r, key):
 			k.verdicts.Revoke(key)
 			k.verdicts.Revoke(k.key(oneFile))
+		case r.answer == noVerdict:
+			k.verdicts.Fail(key)
 		case k.held == oneFile:
 			k.verdicts.Accept(key, r.expires)
 		default:
@@ -232,7 +237,7 @@ func (k *Claim) renewByPart(ctx context.Context) bool {
 	part.own.Key.ID = "part " + keys.HostPrefix(k.own.Key.ID) + name
 	r := k.checker.send(ctx, check{request: &part.own, size: -1, timeout: renewalTimeout})
 	r.close()
-	if r.answer != accepted || part.answerToStranger(ctx, -1, r.expires) != refused {
+	if r.answer != accepted || part.answerToStranger(ctx, -1) != refused {
 		return false
 	}
 	k.verdicts.Accept(k.key(allFiles), r.expires)
@@ -241,41 +246,75 @@ func (k *Claim) renewByPart(ctx context.Context) bool {
 
 // extend turns the acceptance of a segment into a verdict on its rendition.
 func (k *Claim) extend(ctx context.Context, size int64, expires time.Time) {
-	switch k.answerToStranger(ctx, size, expires) {
+	switch k.answerToStranger(ctx, size) {
 	case refused:
 		k.verdicts.Accept(k.key(allFiles), expires)
 	case accepted:
+		if k.isRepeat { // the address makes the difference, so each file needs a check
+			k.pause()
+			return
+		}
 		k.verdicts.Accept(k.key(openFiles), expires)
 	}
 }
 
 // answerToStranger returns what the origin says to the viewer's request without credentials. A refusal is not
 // remembered, since the file may be open at another address or a moment later.
-func (k *Claim) answerToStranger(ctx context.Context, size int64, expires time.Time) answer {
+func (k *Claim) answerToStranger(ctx context.Context, size int64) answer {
 	c, stranger, now := k.checker, k.own.WithoutCredentials(), time.Now()
-	if stranger.Credentials() == k.credentials {
-		k.verdicts.Accept(k.openKey(), expires)
-	}
 	openUntil, _ := k.verdicts.Use(k.openKey())
-	pausedUntil, _ := c.pausedUntil.Get(k.rendition)
+	pausedUntil, _ := c.pausedUntil.Get(k.key(allFiles))
 	switch {
-	case openUntil.After(now):
-		return accepted
 	case pausedUntil.After(now):
 		return noVerdict
+	case openUntil.After(now), stranger.Credentials() == k.credentials:
+		return accepted
 	}
-	attempts := new(search.Attempts)
-	attempts.DoubtLack(true) // the file exists, so a 404 is a refusal
-	r := c.send(ctx, check{&stranger, size, renewalTimeout, attempts})
-	r.close()
-	switch r.answer {
-	case accepted:
-		k.verdicts.Accept(k.openKey(), r.expires)
+	r := c.sendForStranger(ctx, stranger, size)
+	switch {
+	case r.answer == accepted:
 		c.noteOpen(k.rendition, r.res)
-	case noVerdict:
-		c.pausedUntil.Add(k.rendition, now.Add(failurePause))
+	case r.answer == noVerdict || !k.refusesWrongCredentials(ctx, size):
+		k.pause()
+		return noVerdict
 	}
 	return r.answer
+}
+
+func (k *Claim) pause() { k.checker.pausedUntil.Add(k.key(allFiles), time.Now().Add(extensionPause)) }
+
+// refusesWrongCredentials reports whether the origin verifies credentials for the file. For a preview, it may only
+// require that there are some.
+func (k *Claim) refusesWrongCredentials(ctx context.Context, size int64) bool {
+	c := k.checker
+	if until, _ := c.verifiedUntil.Get(k.own.Key.ID); until.After(time.Now()) {
+		return true
+	}
+	if c.sendForStranger(ctx, k.own.WithWrongCredentials(), size).answer != refused {
+		return false
+	}
+	c.verifiedUntil.Add(k.own.Key.ID, time.Now().Add(verdict.TTL))
+	return true
+}
+
+// sendForStranger checks a file that the origin has just served. The response is closed.
+func (c *Checker) sendForStranger(ctx context.Context, stranger sharing.Request, size int64) result {
+	attempts := new(search.Attempts)
+	attempts.DoubtLack(true) // a 404 is a refusal
+	r := c.send(ctx, check{&stranger, size, renewalTimeout, attempts})
+	r.close()
+	return r
+}
+
+// isDropped reports whether the origin closes this viewer's connections, although it has served another viewer since
+// the verdict with the given key expired. That is how nginx's status 444 refuses.
+func (k *Claim) isDropped(r result, key verdict.Key) bool {
+	if !sharing.IsDropped(r.err) {
+		return false
+	}
+	expires, _ := k.verdicts.Use(key)
+	servedAt, _ := k.checker.servedAt.Get(sharing.GroupOf(k.own.Key, k.own.Path))
+	return !expires.IsZero() && servedAt.After(expires) && time.Since(servedAt) < renewalTimeout
 }
 
 // noteOpen makes viewers try the public files of a rendition first, if the origin has ignored the range of a check.

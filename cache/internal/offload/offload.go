@@ -34,12 +34,13 @@ const (
 
 // A Fetch is a media response that has come from upstream for one viewer.
 type Fetch struct {
-	Host    string // of the cache key
-	Request *http.Request
-	Client  netip.Addr
-	Header  http.Header // of the response
-	Bytes   int64       // sent to the viewer
-	Size    int64       // of the file
+	Host     string // of the cache key
+	Request  *http.Request
+	Client   netip.Addr
+	Header   http.Header // of the response
+	Bytes    int64       // sent to the viewer
+	Size     int64       // of the file
+	Checksum uint32      // 0 if unknown
 
 	HasSessions bool     // see sharing.Memory.HasSessions
 	Declared    []string // the values of the option credential
@@ -63,11 +64,18 @@ type trait struct {
 
 // A fetchRecord has only hashes of what the viewer has sent.
 type fetchRecord struct {
-	at     time.Time
-	client netip.Addr
-	size   int64
-	etag   uint64
-	traits map[trait]uint64
+	at       time.Time
+	client   netip.Addr
+	size     int64
+	checksum uint32
+	etag     uint64
+	traits   map[trait]uint64
+}
+
+// mayEqual reports whether two fetches may have had the same bytes.
+func (r fetchRecord) mayEqual(other fetchRecord) bool {
+	isUnknown := r.checksum == 0 || other.checksum == 0
+	return r.size == other.size && (isUnknown || r.checksum == other.checksum)
 }
 
 type folder struct{ host, path string }
@@ -139,7 +147,7 @@ func (m *Monitor) CountFetch(f Fetch) {
 	id := strings.Join([]string{f.Host, name, selectors, f.Request.Header.Get("Range")}, "\n")
 	last, _ := m.files.Get(id)
 	m.files.Add(id, now)
-	isRepeat := now.at.Sub(last.at) < Window && (now.size == last.size || f.HasSessions)
+	isRepeat := now.at.Sub(last.at) < Window && (now.mayEqual(last) || f.HasSessions)
 	if !isRepeat && !m.isMeasuring.Load() {
 		return
 	}
@@ -183,7 +191,8 @@ func (m *Monitor) Reset() {
 
 // recordOf also returns the parameters that are known to select the media.
 func (m *Monitor) recordOf(f Fetch) (r fetchRecord, selectors string) {
-	r = fetchRecord{time.Now(), f.Client, f.Size, maphash.String(m.seed, f.Header.Get("Etag")), map[trait]uint64{}}
+	etag := maphash.String(m.seed, f.Header.Get("Etag"))
+	r = fetchRecord{time.Now(), f.Client, f.Size, f.Checksum, etag, map[trait]uint64{}}
 	add := func(kind traitKind, name, value string) {
 		if value == "" || len(name) > maxName || strings.ContainsFunc(name, isUnusual) {
 			name, value = "", name+value
@@ -207,7 +216,9 @@ func (m *Monitor) recordOf(f Fetch) (r fetchRecord, selectors string) {
 		}
 	}
 	for _, c := range f.Request.Cookies() {
-		add(inCookie, c.Name, c.Value)
+		if !sharing.IsTracking(c.Name) {
+			add(inCookie, c.Name, c.Value)
+		}
 	}
 	return r, selectors
 }

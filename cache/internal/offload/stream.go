@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/cache/internal/sharing"
+	"weir/cache/keys"
 	"weir/proxy/alert"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/playlist"
@@ -66,7 +67,8 @@ func (s *stream) countRepeat(f Fetch, last, now fetchRecord) {
 	}
 	s.firstPath = cmp.Or(s.firstPath, strings.Clone(f.Request.URL.Path))
 	s.hasSeveralFiles = s.hasSeveralFiles || s.firstPath != f.Request.URL.Path
-	s.hasOtherContent = s.hasOtherContent || last.size != now.size || last.etag != now.etag
+	areBytesCompared := last.checksum != 0 && now.checksum != 0 // mirrors may have different ETags
+	s.hasOtherContent = s.hasOtherContent || !now.mayEqual(last) || !areBytesCompared && last.etag != now.etag
 	for _, directive := range []string{"no-cache", "private", "no-store"} {
 		if cachecontrol.Has(f.Header, directive) {
 			s.directive = directive
@@ -97,8 +99,9 @@ func (m *Monitor) Alerts() (all []alert.Alert) {
 func (s *stream) updateAlert() {
 	served, causes := s.fetched+s.shared.Load(), s.causes()
 	hasSeveralViewers := len(s.clients) >= minClients || len(causes) > 0 && s.isSameMedia()
+	areOtherStreams := s.hasOtherContent && s.hasSeveralFiles && slices.ContainsFunc(causes, trait.maySelect)
 	switch {
-	case 2*s.fetched < served:
+	case 2*s.fetched < served, areOtherStreams:
 		s.alert = alert.Alert{}
 	case s.repeats >= minRepeats && 2*s.repeated >= served && hasSeveralViewers:
 		s.alert = alert.Alert{
@@ -107,6 +110,11 @@ func (s *stream) updateAlert() {
 			Error:   fmt.Sprintf("%d bytes were fetched for %d bytes served", s.fetched, served),
 		}
 	}
+}
+
+// maySelect reports whether t is a parameter such as camera, whose name does not suggest a credential.
+func (t trait) maySelect() bool {
+	return t.kind == inQuery && !sharing.IsCredential(t.name) && !keys.DefaultIgnore.Has(t.name)
 }
 
 // rank orders traits by how likely they are to be what the origin checks.

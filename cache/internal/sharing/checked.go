@@ -36,6 +36,7 @@ func NewCheckedRequest(req *http.Request, e Edge, declared *httprule.Credentials
 		isNeeded := name == "Referer" || name == "Icy-Metadata" || slices.Contains(declared.Headers, name)
 		return !isNeeded && !mayMatter(name)
 	})
+	removeTrackingCookies(r.Header, declared.Cookies)
 	MarkChecked(r.Header)
 	r.declared, r.identity, r.extra, r.CoalesceKey = declared, noIdentity, []string{CheckedHeader}, newViewer
 	if r.IsFromPeer && req.Header.Get(CheckedHeader) == acceptedViewer {
@@ -55,13 +56,25 @@ func (r *Request) CanJoin(fill *Request) bool {
 	return r.CoalesceKey == fill.CoalesceKey || r.IsChecked() && fill.CoalesceKey == acceptedViewer
 }
 
-// trackingParameters are added by players and links. No origin checks them, and some change with every request.
+// trackingParameters are the parameters and cookies that players and analytics add. No origin checks them, and some
+// change with every request.
 var trackingParameters = proxy.QueryFilter{
-	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl", "_",
+	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_ga_*", "_gid", "_gl", "_",
 }
 
 // IsTracking reports whether a parameter, as name=value, is one of those.
 func IsTracking(pair string) bool { return trackingParameters.Has(pair) }
+
+func removeTrackingCookies(h http.Header, declared []string) {
+	kept := slices.DeleteFunc(strings.Split(strings.Join(h["Cookie"], "; "), ";"), func(cookie string) bool {
+		name, _, _ := strings.Cut(strings.TrimSpace(cookie), "=")
+		return name == "" || IsTracking(name) && !slices.Contains(declared, name)
+	})
+	delete(h, "Cookie")
+	if len(kept) > 0 {
+		h.Set("Cookie", strings.TrimSpace(strings.Join(kept, ";")))
+	}
+}
 
 // Credentials returns all that a checked request tells the origin about its viewer, apart from the address.
 func (r *Request) Credentials() string {
@@ -86,13 +99,41 @@ func (r *Request) WithoutCredentials() Request {
 	return stranger
 }
 
+// WithWrongCredentials returns WithoutCredentials with made-up values for those that the viewer has sent.
+func (r *Request) WithWrongCredentials() Request {
+	const value = "0"
+	wrong, keyed := r.WithoutCredentials(), strings.Split(r.keyedQuery(), "&")
+	pairs := strings.Split(r.Key.Query, "&")
+	for i, pair := range pairs {
+		if name, _, _ := strings.Cut(pair, "="); !slices.Contains(keyed, pair) {
+			pairs[i] = name + "=" + value
+		}
+	}
+	wrong.Key.Query = strings.Join(pairs, "&")
+	for _, name := range r.declared.Headers {
+		if sent := r.Header.Get(name); sent != "" {
+			wrong.Header.Set(name, sent[:strings.IndexByte(sent, ' ')+1]+value) // with a scheme such as Bearer
+		}
+	}
+	if len(r.declared.Cookies) > 0 {
+		wrong.Header.Set("Cookie", strings.Join(r.declared.Cookies, "="+value+"; ")+"="+value)
+	}
+	return wrong
+}
+
 // unknownClient is on no allow list, unlike the edge's own address (RFC 5737).
 var unknownClient = netip.MustParseAddr("192.0.2.1")
 
-// ForAnyone returns a checked request without anything of its viewer.
-func (r *Request) ForAnyone() Request {
+// ForAnyAddress returns WithoutCredentials for a client that no address list favors.
+func (r *Request) ForAnyAddress() Request {
 	stranger := r.WithoutCredentials()
 	stranger.Client = unknownClient
+	return stranger
+}
+
+// ForAnyone returns a checked request without anything of its viewer.
+func (r *Request) ForAnyone() Request {
+	stranger := r.ForAnyAddress()
 	maps.DeleteFunc(stranger.Header, func(name string, _ []string) bool { return stepOf(name) > 0 })
 	return stranger
 }

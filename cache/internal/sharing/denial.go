@@ -9,6 +9,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy"
 	"weir/proxy/search"
 )
 
@@ -25,7 +26,7 @@ const (
 // ambiguousRefusals are the statuses that origins use both for a denial and for a request that is wrong.
 var ambiguousRefusals = []int{
 	http.StatusBadRequest, http.StatusPaymentRequired, http.StatusNotAcceptable, http.StatusTeapot,
-	http.StatusUnavailableForLegalReasons,
+	http.StatusUnavailableForLegalReasons, http.StatusUnprocessableEntity,
 }
 
 // DenialOf estimates whether a response for a file of the class cl denies access. Origins with hotlink protection often
@@ -46,6 +47,15 @@ func DenialOf(cl media.FileClass, status int, h http.Header) Denial {
 		return MaybeDenied
 	}
 	return NotDenied
+}
+
+// IsDropped reports whether err means that the origin was reached, but has sent no usable response.
+func IsDropped(err error) bool { return err != nil && proxy.Refused(err).Reason == proxy.OriginBad }
+
+// OpensSession reports whether the response redirects a manifest to a URL with what may be a session.
+func (r *Request) OpensSession(res *http.Response) bool {
+	to := redirectOf(res.StatusCode, res.Header)
+	return to != nil && r.Class.IsManifest() && (MayHaveCredential(to.RawQuery) || newIDs(to.Path, r.Path) != "")
 }
 
 // IsHTML reports whether a response is a web page.

@@ -60,6 +60,7 @@ type group struct {
 
 	needsQuery, private run
 	unstorable          run // in spite of the option credential
+	needsOwn            run // see MayNeedOwn
 	vainPrefetches      run // not in a row
 
 	probes    *rate.Limiter
@@ -228,7 +229,7 @@ func (m *Memory) Learn(r *Request, res *http.Response) (needsQuery bool) {
 }
 
 func (g *group) accept(r *Request, res *http.Response) {
-	g.unserved = 0
+	g.unserved, g.needsOwn = 0, run{}
 	g.isPublic = r.IsPublic() && !r.HasFullKey && !MayHaveCredential(r.Key.Query)
 	if !r.HasFullKey {
 		g.needsQuery = run{}
@@ -299,10 +300,10 @@ func (m *Memory) RecordSharing(k keys.Key, name string, isShareable bool) {
 	})
 }
 
-// IsPrivate reports whether a file is presumed to be private.
+// IsPrivate reports whether a file is presumed to be private, or to be served only to a viewer's own request.
 func (m *Memory) IsPrivate(k keys.Key, name string) bool {
 	g := m.group(k, name)
-	return g.private.isPresumed(time.Now())
+	return g.private.isPresumed(time.Now()) || g.needsOwn.isPresumed(time.Now())
 }
 
 // RecordUnstorable records that the response to a checked request has no-store.
@@ -314,6 +315,18 @@ func (m *Memory) RecordUnstorable(r *Request) {
 func (m *Memory) IsUnstorable(k keys.Key, name string) bool {
 	g := m.group(k, name)
 	return g.unstorable.isPresumed(time.Now())
+}
+
+// MayNeedOwn reports whether a dropped connection or a 500 may be the origin's refusal of a fill that lacks the viewer's
+// credentials. SRS refuses in that way.
+func (m *Memory) MayNeedOwn(r *Request) bool {
+	isIncomplete := r.withholdsCredential() || len(tokensIn(r.ViewerQuery, r.Key)) > 0
+	return isIncomplete && !m.group(r.Key, r.Path).isServed
+}
+
+// RecordNeedsOwn records that the origin has served a viewer's own request after such a failure of its fill.
+func (m *Memory) RecordNeedsOwn(r *Request) {
+	m.update(r.Key, r.Path, func(g *group) { g.needsOwn.extend() })
 }
 
 // RecordVainPrefetch records that no viewer can use the response to a prefetch without another request.
@@ -343,7 +356,7 @@ func (m *Memory) Describe(r *Request) (facts []string) {
 	}
 	add(m.NeedsQuery(r.Key, r.Path, time.Now()), "the origin needs the parameters of -cache.ignore-query")
 	add(len(r.extra) > 0, "the origin needs these headers: "+strings.Join(r.extra, ", "))
-	add(m.IsPrivate(r.Key, r.Path), "the origin marks such files private, so each viewer's request is proxied")
+	add(m.IsPrivate(r.Key, r.Path), "such files are private or refused to a fill, so each viewer's request is proxied")
 	add(m.IsForOneViewer(r.Key, r.Path), "the manifest opens a session, so each viewer's request is proxied")
 	add(m.IsPublic(r.Key, r.Path), "the origin serves such files without credentials")
 	add(r.Class == media.Segment && !m.CanPrefetch(r), "such files are not prefetched")

@@ -62,6 +62,7 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 	path := cmp.Or(e.Stream, e.Path)
 	if declared := s.cfg.Rules().AppendMatches(nil, path).Credentials(); declared != nil && len(e.Origins) > 0 {
 		e.OriginChecks = declared.Values()
+		e.Unkeyed = slices.DeleteFunc(e.Unkeyed, declared.Parameters.Has)
 	}
 	return e.Explanation, nil
 }
