@@ -120,6 +120,9 @@ func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d ru
 		return true
 	}
 	last := specs[len(specs)-1]
+	if last.To%c.opt.slice() == 0 && c.isWholeSegment(m) { // another edge has rounded the range up
+		return false
+	}
 	return last.From >= 0 && last.To > m.Size && last.To < live.OpenRangeEnd && c.mayGrow(m)
 }
 
@@ -127,6 +130,12 @@ func (c *Cache) isRangePastEnd(m *objectMetadata, viewerHeader http.Header, d ru
 // fetched in slices. A fill would have to download the whole object again.
 func (v *viewerRequest) isRefetchTooLarge(m *objectMetadata, d rules.RequestDirectives) bool {
 	return !m.Sliced && m.Size >= v.c.opt.slice() && v.c.isRangePastEnd(m, v.req.Header, d)
+}
+
+// isWholeSegment reports whether a playlist lists the file without a byte range, so that it is complete.
+func (c *Cache) isWholeSegment(m *objectMetadata) bool {
+	_, isRanged := c.live.OwnerKeyOf(m.fileID())
+	return !isRanged && c.live.Streams.Lookup(m.streamName()) != nil
 }
 
 // mayGrow reports whether the file may still be appended to: a live playlist lists it, or it had just been modified

@@ -159,7 +159,12 @@ func (m *Memory) DenialOf(k keys.Key, name string, status int, h http.Header) De
 // Applies reports whether an ambiguous response to a fill with the headers in sent holds for r too. It does not if r
 // has credentials, or what the origin is known to require.
 func (m *Memory) Applies(r *Request, sent []string) bool {
-	return r.CanValidate(sent, false) && !(r.CanAddQuery() && m.group(r.Key, r.Path).needsQuery.files > 0)
+	return r.CanValidate(sent, false) && !m.probablyLacksQuery(r)
+}
+
+// probablyLacksQuery reports whether r leaves out parameters, and the last file of its group has needed them.
+func (m *Memory) probablyLacksQuery(r *Request) bool {
+	return r.CanAddQuery() && m.group(r.Key, r.Path).needsQuery.files > 0
 }
 
 // IsPublic reports whether the last file of a group was served to a fill without anything of a viewer.
@@ -168,6 +173,9 @@ func (m *Memory) IsPublic(k keys.Key, name string) bool { return m.group(k, name
 // Repeat returns the request to send after the origin has answered r with res, or nil if the fill ends there. It keeps
 // enough of the attempts for the viewer's full key and its own request.
 func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempts) *Request {
+	if m.probablyLacksQuery(r) {
+		return nil
+	}
 	d, spare := m.DenialOf(r.Key, r.Path, res.StatusCode, res.Header), attempts.Left()-r.reserve()
 	if d == MaybeDenied && r.isDoubted && spare > 0 { // the doubt has just ended, and the search is still to be made
 		again := *r
@@ -189,7 +197,7 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
 	attempts.Reserve(r.reserve())
 	hasMore := r.hasHidden || r.CanAddQuery() || !r.HasFullKey && r.hasNextStep()
-	r.isDoubted = hasMore && m.group(r.Key, r.Path).hidesDenials
+	r.isDoubted = hasMore && m.group(r.Key, r.Path).hidesDenials || m.probablyLacksQuery(r)
 	attempts.DoubtLack(r.isDoubted)
 }
 
@@ -342,7 +350,7 @@ func (m *Memory) RecordVainPrefetch(r *Request) {
 // CanPrefetch reports whether the response to r, which no viewer has sent, will probably be of use.
 func (m *Memory) CanPrefetch(r *Request) bool {
 	g, now := m.group(r.Key, r.Path), time.Now()
-	needsViewer := len(r.extra) > 0 || r.CanAddQuery() && m.NeedsQuery(r.Key, r.Path, now)
+	needsViewer := len(r.extra) > 0 || m.probablyLacksQuery(r)
 	isPersonal := m.HasSessions(r.Key, r.Path) && (MayHaveCredential(r.keyedQuery()) || WithoutSession(r.Path) != r.Path)
 	return !needsViewer && !isPersonal && !g.private.isPresumed(now) && !g.vainPrefetches.isPresumed(now)
 }
