@@ -98,12 +98,23 @@ func (p *progress) yieldOthers(ctx context.Context, yield func([]Candidate) bool
 	for left := p.unasked(all); len(left) > 0; left = p.unasked(all) {
 		tier := left[0].Tier
 		round := slices.DeleteFunc(left, func(c Candidate) bool { return c.Tier != tier })
-		if !yield(round[:min(len(round), maxRound)]) || !slices.Contains(p.asked, round[0].Name) {
+		if !yield(round[:min(len(round), p.roundSize())]) || !slices.Contains(p.asked, round[0].Name) {
 			return false // the request is settled, or has no attempts left
 		}
 	}
 	p.isComplete = true
 	return true
+}
+
+// roundSize returns how many origins are asked at once. While all have answered and none lacks a segment, the others
+// probably have it too, and each would start to send it.
+func (p *progress) roundSize() int {
+	const few = 3
+	isLacking := slices.ContainsFunc(p.replies, func(r reply) bool { return r.Verdict != Full && r.Verdict != Broken })
+	if p.Resource.Kind == Segment && !isLacking && len(p.replies) == len(p.asked) {
+		return few
+	}
+	return maxRound
 }
 
 // isDoubtful reports whether the search is for a segment or a better playlist. If one origin of a stream lacks that,
