@@ -39,6 +39,7 @@ func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (
 	a := f.request
 	f.result.denial = c.sharing.DenialOf(a.Key, a.Path, res.StatusCode, res.Header)
 	f.result.needsQuery = c.sharing.Learn(&a.Request, res)
+	f.result.isForLeader = a.MayOpenSession() && f.result.denial != sharing.NotDenied
 	c.sharing.LearnForManifests(&a.Request, res, func() bool { return c.live.ManifestOf(a.Key.Stream()) != nil })
 	return res, nil
 }
@@ -182,7 +183,7 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 		return v.followChecked(f, res)
 	case r.isForLeader && !isLeader:
 		return false, true
-	case r.mayBeRefusal() && v.mayNeedOwn(a):
+	case r.mayBeRefusal() && v.mayNeedOwn(a, r.status):
 		closeBody(res)
 		v.hasLedFailure = isLeader
 		v.forwardOwn(a)
@@ -214,13 +215,17 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 	return true, true
 }
 
-// mayBeRefusal reports whether the fill has failed in a way in which some origins refuse.
-func (r *fillResult) mayBeRefusal() bool {
-	return r.outcome != outcomeStale && (r.status == http.StatusInternalServerError || sharing.IsDropped(r.err))
+func (m *objectMetadata) isFailure() bool {
+	return m.Status >= http.StatusInternalServerError || m.Status == http.StatusTooManyRequests
 }
 
-func (v *viewerRequest) mayNeedOwn(a *fillRequest) bool {
-	return v.attempts.Left() > 0 && v.c.sharing.MayNeedOwn(&a.Request)
+// mayBeRefusal reports whether the fill has failed in a way in which some origins refuse.
+func (r *fillResult) mayBeRefusal() bool {
+	return r.outcome != outcomeStale && (r.isFailure || sharing.IsDropped(r.err))
+}
+
+func (v *viewerRequest) mayNeedOwn(a *fillRequest, status int) bool {
+	return v.attempts.Left() > 0 && v.c.sharing.MayNeedOwn(&a.Request, status)
 }
 
 // closeBody frees the connection of res, which may be nil, before the next request.

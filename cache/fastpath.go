@@ -87,7 +87,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if c.lacksCookie(m) || c.mayLackTokens(m, q.key, p.Query) {
 		return nil
 	}
-	if m.Status == http.StatusInternalServerError && !c.sharing.IsPublic(q.key, q.path) { // see mayNeedOwn
+	if m.isFailure() && !c.sharing.IsPublic(q.key, q.path) { // see mayNeedOwn
 		return nil
 	}
 	header := c.cachedHeader(o, m)

@@ -154,7 +154,8 @@ func (t *fillResponse) bypassIfForEdge() bool {
 	if isFile {
 		t.c.sharing.RecordSharing(a.Key, a.Path, false)
 	}
-	if names, _ := rules.VaryOf(t.res.Header); a.IsForLeader() && !slices.Contains(names, "X-Forwarded-Host") {
+	isOwn := a.IsForLeader() && !(a.Class.IsManifest() && a.LacksTokens())
+	if names, _ := rules.VaryOf(t.res.Header); isOwn && !slices.Contains(names, "X-Forwarded-Host") {
 		return false
 	}
 	if isFile && t.cached != nil {

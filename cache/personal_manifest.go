@@ -34,7 +34,7 @@ func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
 	if t.cached != nil {
 		t.cached.Invalidate()
 	}
-	if !a.IsForLeader() { // the session has the edge's address
+	if !a.IsForLeader() || a.LacksTokens() { // the session is not the viewer's
 		t.finish(outcomeRetry, nil)
 		return true
 	}
@@ -50,13 +50,16 @@ func (c *Cache) lacksCookie(m *objectMetadata) bool {
 }
 
 func (m *objectMetadata) sharedWith(k keys.Key, query string) sharing.SharedManifest {
+	if m.Query == m.keyedQuery() { // the fill has had no unkeyed parameters either
+		_, k.Query, _ = strings.Cut(k.ID, "?")
+	}
 	return sharing.SharedManifest{Key: k, Path: keys.PathOf(m.Path), Query: query, Header: m.Header}
 }
 
 // mayLackTokens reports whether m is a manifest into which the origin may have put tokens of the query, had it got
 // them. k is the key of that query.
 func (c *Cache) mayLackTokens(m *objectMetadata, k keys.Key, query string) bool {
-	if query == k.Query || !m.Class.IsManifest() || m.Status != http.StatusOK {
+	if query == "" || !m.Class.IsManifest() || m.Status != http.StatusOK {
 		return false
 	}
 	return !c.sharing.IgnoresTokens(m.sharedWith(k, query))
@@ -64,9 +67,13 @@ func (c *Cache) mayLackTokens(m *objectMetadata, k keys.Key, query string) bool 
 
 // compareManifest decides whether a viewer with tokens gets m. One viewer's own request shows that for all.
 func (v *viewerRequest) compareManifest(m *objectMetadata) probeResult {
-	if v.c.sharing.NeedsQuery(v.key, v.req.URL.Path, time.Now()) {
+	switch needsQuery := v.c.sharing.NeedsQuery(v.key, v.req.URL.Path, time.Now()); {
+	case needsQuery && v.canAddQuery():
 		v.addQuery()
 		return repeatLookup
+	case needsQuery: // the tokens are unkeyed
+		v.forward("request", nil)
+		return probeServed
 	}
 	if v.req.Method != http.MethodGet || v.isOnlyIfCached() || v.c.isUpstreamSilent(time.Now()) {
 		return shareResponse

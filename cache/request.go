@@ -151,7 +151,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	case o != nil && f.usability != rules.Usable && m.isThrottled(now):
 		v.status = cacheStatus{hit: true, stale: true}
 		return v.respond(o, m, now)
-	case f.isServable() && m.Status == http.StatusInternalServerError && v.mayNeedOwn(v.fillRequest()):
+	case f.isServable() && m.isFailure() && !d.OnlyIfCached && v.mayNeedOwn(v.fillRequest(), m.Status):
 		v.forward("request", nil)
 		return true
 	case isStalePlaylist && !d.OnlyIfCached && !v.hasWaited:

@@ -38,6 +38,9 @@ func AttemptsOf(ctx context.Context) *Attempts {
 // SetOrigins sets the number of origins that could serve the request. Until then it is one.
 func (a *Attempts) SetOrigins(n int) { a.others.Store(int32(max(0, n-1))) }
 
+// Origins returns that number.
+func (a *Attempts) Origins() int { return 1 + int(a.others.Load()) }
+
 // Left returns how many requests may still be sent.
 func (a *Attempts) Left() int {
 	if a == nil {

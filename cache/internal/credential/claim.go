@@ -2,6 +2,7 @@ package credential
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -44,6 +45,9 @@ func (c *Checker) Begin(r sharing.Request) *Claim {
 	}
 	k.credentials, k.rendition = r.Credentials(), c.renditionOf(r.Key.ID)
 	if k.rendition == 0 {
+		if _, ok := k.verdicts.Use(k.groupKey()); ok {
+			k.own.Standing = sharing.KnownViewer
+		}
 		return k
 	}
 	c.awaitExtension(k.key(allFiles))
@@ -63,6 +67,13 @@ func (k *Claim) key(s scope) verdict.Key {
 		name = strconv.FormatUint(uint64(k.rendition), 16)
 	}
 	return verdict.Key{Addr: k.own.Client, Credentials: k.credentials, Scope: strconv.Itoa(int(s)) + name}
+}
+
+// groupKey is the key of an entry that makes the viewer a sharing.KnownViewer. It admits to nothing.
+func (k *Claim) groupKey() verdict.Key {
+	key := k.key(oneFile)
+	key.Scope = "group " + sharing.GroupOf(k.own.Key, k.own.Path)
+	return key
 }
 
 // openKey is the key of the verdict that the file is open.
@@ -98,7 +109,7 @@ func (k *Claim) Request() sharing.Request {
 	case publicFiles:
 		return r.ForAnyone()
 	case allFiles:
-		r.SetAccepted()
+		r.Standing = sharing.AcceptedViewer
 	}
 	return r
 }
@@ -112,6 +123,7 @@ func (k *Claim) Accept(expires time.Time) {
 	k.checker.noteServed(&k.own)
 	if !k.own.IsFromPeer && k.held != allFiles {
 		k.verdicts.Accept(k.fileKey(), expires)
+		k.verdicts.Accept(k.groupKey(), expires)
 	}
 }
 
@@ -119,6 +131,7 @@ func (k *Claim) Accept(expires time.Time) {
 // on the whole rendition.
 func (k *Claim) Refuse(d sharing.Denial) {
 	k.verdicts.Revoke(k.fileKey())
+	k.verdicts.Revoke(k.groupKey())
 	k.verdicts.Revoke(k.key(openFiles))
 	if k.held == publicFiles && d == sharing.Denied {
 		k.checker.publicUntil.Add(k.rendition, time.Time{})
@@ -300,7 +313,8 @@ func (k *Claim) refusesWrongCredentials(ctx context.Context, size int64) bool {
 // sendForStranger checks a file that the origin has just served. The response is closed.
 func (c *Checker) sendForStranger(ctx context.Context, stranger sharing.Request, size int64) result {
 	attempts := new(search.Attempts)
-	attempts.DoubtLack(true) // a 404 is a refusal
+	attempts.DoubtLack(true)        // a 404 is a refusal
+	attempts.Reserve(math.MaxInt32) // and no other origin knows a made-up session
 	r := c.send(ctx, check{&stranger, size, renewalTimeout, attempts})
 	r.close()
 	return r

@@ -20,10 +20,14 @@ import (
 // it, so that no other request finds it, not even after the rule has been removed. Only another edge may send it.
 const CheckedHeader = "Weir-Checked"
 
-// The values of CheckedHeader between edges. A viewer with a verdict never waits for the fill of one without.
+// A Standing says what is known about the viewer of a checked request. It is the value of CheckedHeader between edges.
+type Standing string
+
+// The values of Standing.
 const (
-	acceptedViewer = "accepted"
-	newViewer      = "new"
+	NewViewer      Standing = "new"
+	KnownViewer    Standing = "known"    // the origin has served it another file of the group
+	AcceptedViewer Standing = "accepted" // it has a verdict
 )
 
 // MarkChecked makes the header of a viewer's request select the responses to checked requests.
@@ -38,9 +42,9 @@ func NewCheckedRequest(req *http.Request, e Edge, declared *httprule.Credentials
 	})
 	removeTrackingCookies(r.Header, declared.Cookies)
 	MarkChecked(r.Header)
-	r.declared, r.identity, r.extra, r.CoalesceKey = declared, noIdentity, []string{CheckedHeader}, newViewer
-	if r.IsFromPeer && req.Header.Get(CheckedHeader) == acceptedViewer {
-		r.SetAccepted()
+	r.declared, r.identity, r.extra, r.Standing = declared, noIdentity, []string{CheckedHeader}, NewViewer
+	if r.IsFromPeer {
+		r.Standing = Standing(req.Header.Get(CheckedHeader))
 	}
 	return r
 }
@@ -48,12 +52,13 @@ func NewCheckedRequest(req *http.Request, e Edge, declared *httprule.Credentials
 // IsChecked reports whether r comes from NewCheckedRequest.
 func (r *Request) IsChecked() bool { return r.declared != nil }
 
-// SetAccepted records that the viewer of a checked request has a verdict.
-func (r *Request) SetAccepted() { r.CoalesceKey = acceptedViewer }
-
-// CanJoin reports whether r may wait for the response to the fill of another viewer.
+// CanJoin reports whether r may wait for the response to the fill of another viewer. A viewer with a verdict does not
+// wait for a new one, whose refusal may take seconds.
 func (r *Request) CanJoin(fill *Request) bool {
-	return r.CoalesceKey == fill.CoalesceKey || r.IsChecked() && fill.CoalesceKey == acceptedViewer
+	if r.IsChecked() && fill.IsChecked() {
+		return r.Standing != AcceptedViewer || fill.Standing != NewViewer
+	}
+	return r.CoalesceKey == fill.CoalesceKey // only that of a checked request is empty
 }
 
 // trackingParameters are the parameters and cookies that players and analytics add. No origin checks them, and some

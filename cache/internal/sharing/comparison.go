@@ -25,6 +25,9 @@ func tokensIn(query string, k keys.Key) (pairs []string) {
 	return pairs
 }
 
+// LacksTokens reports whether the viewer has sent such parameters.
+func (r *Request) LacksTokens() bool { return r.CanAddQuery() && tokensIn(r.ViewerQuery, r.Key) != nil }
+
 // A comparisonKey names a shared manifest, and a viewer's tokens if the result holds only for those.
 type comparisonKey struct{ manifest, tokens string }
 

@@ -204,10 +204,10 @@ func (r *Request) nextStep() *Request {
 	return nil
 }
 
-// withholdsCredential reports whether the viewer has sent a cookie or a custom header that the fill lacks.
-func (r *Request) withholdsCredential() bool {
+// withholds reports whether the fill lacks a custom header of the viewer, or one for which isWanted is true.
+func (r *Request) withholds(isWanted func(name string) bool) bool {
 	for name := range r.withheld {
-		if IsCredential(name) && r.Header[name] == nil {
+		if isWanted(name) && r.Header[name] == nil {
 			return true
 		}
 	}

@@ -176,7 +176,7 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 	if m.probablyLacksQuery(r) {
 		return nil
 	}
-	d, spare := m.DenialOf(r.Key, r.Path, res.StatusCode, res.Header), attempts.Left()-r.reserve()
+	d, spare := m.DenialOf(r.Key, r.Path, res.StatusCode, res.Header), attempts.Left()-r.reserve(attempts)
 	if d == MaybeDenied && r.isDoubted && spare > 0 { // the doubt has just ended, and the search is still to be made
 		again := *r
 		return &again
@@ -195,21 +195,22 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 // Prepare sets up the attempts for sending r. If the origin hides its denials, a request is searched for at other
 // origins only once it has the viewer's parameters, or all its headers.
 func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
-	attempts.Reserve(r.reserve())
+	attempts.Reserve(r.reserve(attempts))
 	hasMore := r.hasHidden || r.CanAddQuery() || !r.HasFullKey && r.hasNextStep()
 	r.isDoubted = hasMore && m.group(r.Key, r.Path).hidesDenials || m.probablyLacksQuery(r)
 	attempts.DoubtLack(r.isDoubted)
 }
 
 // reserve returns how many attempts a fill must leave for the steps after it.
-func (r *Request) reserve() int {
-	switch {
-	case r.IsFromPeer:
+func (r *Request) reserve(attempts *search.Attempts) int {
+	if r.IsFromPeer {
 		return 0
-	case r.CanAddQuery():
-		return 2
 	}
-	return 1
+	own := min(attempts.Origins(), 2) // it may be redirected to another origin, or have to fail over
+	if r.CanAddQuery() {
+		return own + 1
+	}
+	return own
 }
 
 // Learn records the last response to a fill. It reports whether viewers with ignored parameters need their full key.
@@ -325,11 +326,16 @@ func (m *Memory) IsUnstorable(k keys.Key, name string) bool {
 	return g.unstorable.isPresumed(time.Now())
 }
 
-// MayNeedOwn reports whether a dropped connection or a 500 may be the origin's refusal of a fill that lacks the viewer's
-// credentials. SRS refuses in that way.
-func (m *Memory) MayNeedOwn(r *Request) bool {
-	isIncomplete := r.withholdsCredential() || len(tokensIn(r.ViewerQuery, r.Key)) > 0
-	return isIncomplete && !m.group(r.Key, r.Path).isServed
+// MayNeedOwn reports whether the failure of a fill that lacks the viewer's credentials may be a refusal, or hide that of
+// another origin. status is 0 for a dropped connection, with which SRS refuses.
+func (m *Memory) MayNeedOwn(r *Request, status int) bool {
+	hasToken := r.LacksTokens() || r.withholds(IsCredentialHeader)
+	if !hasToken && !r.withholds(IsCredential) {
+		return false
+	}
+	g := m.group(r.Key, r.Path)
+	isUsualRefusal := status == 0 || status == http.StatusInternalServerError // most browsers have a cookie
+	return g.hidesDenials || !g.isServed && (hasToken || isUsualRefusal)
 }
 
 // RecordNeedsOwn records that the origin has served a viewer's own request after such a failure of its fill.
@@ -398,7 +404,8 @@ func (m *Memory) IsRefused(r *Request, servedAt time.Time) bool {
 	if last.isProbe || time.Since(last.at) >= refusalTTL || servedAt.After(last.at) {
 		return false
 	}
-	return last.path == maphash.String(pathSeed, r.Path) || !m.IsPublic(r.Key, r.Path)
+	g := m.group(r.Key, r.Path)
+	return last.path == maphash.String(pathSeed, r.Path) || !g.isPublic || g.unserved >= MinRun
 }
 
 // Probe decides whether a viewer sends its own request instead of sharing an ambiguous response with the given status,
@@ -406,8 +413,8 @@ func (m *Memory) IsRefused(r *Request, servedAt time.Time) bool {
 // Otherwise wait may be the channel of another viewer's probe, after which the lookup should be repeated.
 func (m *Memory) Probe(r *Request, status int, sent []string) (end func(), wait <-chan struct{}) {
 	g := m.group(r.Key, r.Path)
-	isOpen := g.isServed && !r.withholdsCredential() // otherwise the served files may have been a preview
-	isOrdinary := isOpen && g.unserved < MinRun      // as for a segment that is requested too early
+	isOpen := g.isServed && !r.withholds(IsCredential) // otherwise the served files may have been a preview
+	isOrdinary := isOpen && g.unserved < MinRun        // as for a segment that is requested too early
 	if !r.CanAddQuery() && (isOrdinary || !r.HasUntriedHeaders(status, sent)) {
 		return nil, nil
 	}

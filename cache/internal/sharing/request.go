@@ -22,6 +22,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/cache/keys"
 	"weir/cache/media"
@@ -48,6 +49,7 @@ type Request struct {
 	HasUnknown  bool            // an unrecognized header is forwarded, so the response may be personalized
 	CoalesceKey string          // requests with equal values share a fill
 
+	Standing Standing              // of a checked request
 	declared *httprule.Credentials // see NewCheckedRequest
 
 	isMedia        bool        // the media rules apply
@@ -104,7 +106,7 @@ func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
 	r.addHeaders(required)
 	if r.Class != media.Segment {
 		last, _ := m.manifests.Get(r.Key.Stream())
-		r.mayOpenSession = last.audience != Everyone
+		r.mayOpenSession = last.audience != Everyone && time.Since(last.at) < 2*personalTTL
 	}
 	return r
 }
@@ -130,7 +132,7 @@ func (r *Request) HTTP(ctx context.Context) *http.Request {
 		SetClient(h, r.Client)
 	}
 	if r.IsChecked() {
-		h[CheckedHeader] = []string{r.CoalesceKey}
+		h[CheckedHeader] = []string{string(r.Standing)}
 	}
 	switch {
 	case h["User-Agent"] != nil:
@@ -173,6 +175,9 @@ func (r *Request) keyedQuery() string {
 // IsForLeader reports whether the request may have a credential, and so goes with its leader's address. Such a request
 // is not repeated unchanged for that viewer, since the credential may be valid only once.
 func (r *Request) IsForLeader() bool { return r.IsChecked() || r.mayOpenSession || r.hasCredential() }
+
+// MayOpenSession reports whether the request has its leader's address because the manifest has looked personal.
+func (r *Request) MayOpenSession() bool { return r.mayOpenSession }
 
 func (r *Request) hasCredential() bool {
 	hasHeader := slices.ContainsFunc(r.extra, func(name string) bool {
