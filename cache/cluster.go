@@ -82,7 +82,8 @@ func (c *Cache) sendFill(a *fillRequest, req *http.Request, attempts *search.Att
 	if err != nil || sharing.DenialOf(a.Class, res.StatusCode, res.Header) != sharing.Denied {
 		return res, err
 	}
-	isFromOwner := c.env.Neighbors.Edges != nil && proxy.SharedKey(req.Context()) != "" && sharing.IsFromEdge(res.Header)
+	isFromOwner := c.env.Neighbors.Edges != nil && proxy.SharedKey(req.Context()) != "" &&
+		sharing.IsFromEdge(res.Header)
 	if !isFromOwner || !a.IsForLeader() || attempts.Left() <= 1 {
 		return res, nil
 	}

@@ -19,8 +19,8 @@ import (
 	"weir/proxy/verdict"
 )
 
-// This file applies the option credential of -rule. Manifests and keys are proxied. Other files take the usual way under
-// a key without the credentials, and respond serves them only to a viewer that package credential admits.
+// This file applies the option credential of -rule. Manifests and keys are proxied. Other files take the usual way
+// under a key without the credentials, and respond serves them only to a viewer that package credential admits.
 
 // checkedKeys returns the key configuration under the option. The origin gets the whole query.
 func (c *Cache) checkedKeys(o pathOptions) *keys.Config {

@@ -183,7 +183,7 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 		return v.followChecked(f, res)
 	case r.isForLeader && !isLeader:
 		return false, true
-	case r.mayBeRefusal() && v.mayNeedOwn(a, r.status):
+	case v.mayHideRefusal(f, a):
 		closeBody(res)
 		v.hasLedFailure = isLeader
 		v.forwardOwn(a)
@@ -219,9 +219,14 @@ func (m *objectMetadata) isFailure() bool {
 	return m.Status >= http.StatusInternalServerError || m.Status == http.StatusTooManyRequests
 }
 
-// mayBeRefusal reports whether the fill has failed in a way in which some origins refuse.
-func (r *fillResult) mayBeRefusal() bool {
-	return r.outcome != outcomeStale && (r.isFailure || sharing.IsDropped(r.err))
+// mayHideRefusal reports whether the fill f has failed where the viewer's own request may succeed.
+func (v *viewerRequest) mayHideRefusal(f *cacheFill, a *fillRequest) bool {
+	r := &f.result
+	if hasFailed := r.isFailure || sharing.IsDropped(r.err); !hasFailed || r.outcome == outcomeStale {
+		return false
+	}
+	followsDenial := f.request.AddedHeaders() > a.AddedHeaders()
+	return followsDenial && v.attempts.Left() > 0 || v.mayNeedOwn(a, r.status)
 }
 
 func (v *viewerRequest) mayNeedOwn(a *fillRequest, status int) bool {

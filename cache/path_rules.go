@@ -55,8 +55,8 @@ func (c *Cache) KeyOf(req *http.Request) keys.Key {
 	return k
 }
 
-// Explain says in sentences how the origin's checks affect a request, as far as rules and responses have shown. isCached
-// is false if each viewer's request is proxied.
+// Explain says in sentences how the origin's checks affect a request, as far as rules and responses have shown.
+// isCached is false if each viewer's request is proxied.
 func (c *Cache) Explain(req *http.Request) (learned []string, isCached bool) {
 	switch effect := c.optionsOf(req.URL.Path).effectOn(req); {
 	case effect == proxiedForViewer:

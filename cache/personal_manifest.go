@@ -27,7 +27,8 @@ func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
 		return false
 	}
 	text, _ := manifest.Decode(t.data, m.Header.Get("Content-Encoding"))
-	audience := t.c.sharing.AudienceOf(&a.Request, sharing.Manifest{Header: t.res.Header, Text: text, Summary: t.playlist})
+	got := sharing.Manifest{Header: t.res.Header, Text: text, Summary: t.playlist}
+	audience := t.c.sharing.AudienceOf(&a.Request, got)
 	if audience == sharing.Everyone || !m.Verdict.Store {
 		return false
 	}

@@ -170,7 +170,8 @@ func (s *stream) explain(causes []trait) string {
 		reasons = append(reasons, "the responses have Cache-Control: "+s.directive)
 	}
 	text := cmp.Or(strings.Join(reasons, ", and "), "the responses cannot be cached")
-	canDeclare := len(values) > len(s.declared) && !slices.ContainsFunc(causes, func(t trait) bool { return t.name == "" })
+	isUnnamed := slices.ContainsFunc(causes, func(t trait) bool { return t.name == "" })
+	canDeclare := len(values) > len(s.declared) && !isUnnamed
 	if !canDeclare || !s.isSameMedia() || s.directive == "no-store" {
 		return text + "; see docs/reference/origins.md for the settings of each origin"
 	}

@@ -168,8 +168,8 @@ var ErrNoSlice = errors.New("no slice")
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
 // its range, which may differ from the requested end.
 func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
-	mayBeRefusal := res.StatusCode == http.StatusGone || res.StatusCode == http.StatusNotFound // as of nginx's secure_link
-	if mayBeRefusal && f.HasUnkeyed {
+	mayBeRefusal := res.StatusCode == http.StatusGone || res.StatusCode == http.StatusNotFound
+	if mayBeRefusal && f.HasUnkeyed { // as for an expired secure_link of nginx
 		return 0, fmt.Errorf("%w: got %s", ErrNoSlice, res.Status)
 	}
 	switch res.StatusCode {

@@ -67,7 +67,7 @@ var trackingParameters = proxy.QueryFilter{
 	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_ga_*", "_gid", "_gl", "_",
 }
 
-// IsTracking reports whether a parameter, as name=value, is one of those.
+// IsTracking reports whether a parameter or a cookie is one of the trackingParameters.
 func IsTracking(pair string) bool { return trackingParameters.Has(pair) }
 
 func removeTrackingCookies(h http.Header, declared []string) {

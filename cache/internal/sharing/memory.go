@@ -109,7 +109,8 @@ func NewMemory() *Memory {
 		groups: hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
 		probedAt: hashlru.New[string, time.Time](maxFiles), manifests: hashlru.New[string, manifestRecord](maxFiles),
-		folders: hashlru.New[string, folder](maxGroups), comparisons: hashlru.New[comparisonKey, comparisonState](maxRefused),
+		folders:     hashlru.New[string, folder](maxGroups),
+		comparisons: hashlru.New[comparisonKey, comparisonState](maxRefused),
 	}
 }
 
@@ -326,8 +327,8 @@ func (m *Memory) IsUnstorable(k keys.Key, name string) bool {
 	return g.unstorable.isPresumed(time.Now())
 }
 
-// MayNeedOwn reports whether the failure of a fill that lacks the viewer's credentials may be a refusal, or hide that of
-// another origin. status is 0 for a dropped connection, with which SRS refuses.
+// MayNeedOwn reports whether the failure of a fill that lacks the viewer's credentials may be a refusal, or hide that
+// of another origin. status is 0 for a dropped connection, with which SRS refuses.
 func (m *Memory) MayNeedOwn(r *Request, status int) bool {
 	hasToken := r.LacksTokens() || r.withholds(IsCredentialHeader)
 	if !hasToken && !r.withholds(IsCredential) {
@@ -357,7 +358,8 @@ func (m *Memory) RecordVainPrefetch(r *Request) {
 func (m *Memory) CanPrefetch(r *Request) bool {
 	g, now := m.group(r.Key, r.Path), time.Now()
 	needsViewer := len(r.extra) > 0 || m.probablyLacksQuery(r)
-	isPersonal := m.HasSessions(r.Key, r.Path) && (MayHaveCredential(r.keyedQuery()) || WithoutSession(r.Path) != r.Path)
+	isPersonal := m.HasSessions(r.Key, r.Path) &&
+		(MayHaveCredential(r.keyedQuery()) || WithoutSession(r.Path) != r.Path)
 	return !needsViewer && !isPersonal && !g.private.isPresumed(now) && !g.vainPrefetches.isPresumed(now)
 }
 
