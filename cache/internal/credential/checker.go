@@ -169,33 +169,3 @@ func (c *Checker) spawn(work func(context.Context), done func()) {
 		done()
 	}
 }
-
-// beginExtension returns nil if a verdict is already being extended to the rendition of k, or too many are.
-func (c *Checker) beginExtension(k verdict.Key) (end func()) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.extensions[k] != nil || len(c.extensions) >= verdict.MaxRenewals {
-		return nil
-	}
-	c.extensions[k] = make(chan struct{})
-	return func() {
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		close(c.extensions[k])
-		delete(c.extensions, k)
-	}
-}
-
-// awaitExtension saves a player that fills its buffer a check for each segment.
-func (c *Checker) awaitExtension(k verdict.Key) {
-	c.mu.Lock()
-	done := c.extensions[k]
-	c.mu.Unlock()
-	if done == nil {
-		return
-	}
-	select {
-	case <-done:
-	case <-time.After(maxExtensionWait):
-	}
-}

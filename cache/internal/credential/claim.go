@@ -2,7 +2,6 @@ package credential
 
 import (
 	"context"
-	"math"
 	"net/http"
 	"strconv"
 	"time"
@@ -10,7 +9,6 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 	"weir/proxy/search"
 	"weir/proxy/verdict"
 )
@@ -257,69 +255,6 @@ func (k *Claim) renewByPart(ctx context.Context) bool {
 	return true
 }
 
-// extend turns the acceptance of a segment into a verdict on its rendition.
-func (k *Claim) extend(ctx context.Context, size int64, expires time.Time) {
-	switch k.answerToStranger(ctx, size) {
-	case refused:
-		k.verdicts.Accept(k.key(allFiles), expires)
-	case accepted:
-		if k.isRepeat { // the address makes the difference, so each file needs a check
-			k.pause()
-			return
-		}
-		k.verdicts.Accept(k.key(openFiles), expires)
-	}
-}
-
-// answerToStranger returns what the origin says to the viewer's request without credentials. A refusal is not
-// remembered, since the file may be open at another address or a moment later.
-func (k *Claim) answerToStranger(ctx context.Context, size int64) answer {
-	c, stranger, now := k.checker, k.own.WithoutCredentials(), time.Now()
-	openUntil, _ := k.verdicts.Use(k.openKey())
-	pausedUntil, _ := c.pausedUntil.Get(k.key(allFiles))
-	switch {
-	case pausedUntil.After(now):
-		return noVerdict
-	case openUntil.After(now), stranger.Credentials() == k.credentials:
-		return accepted
-	}
-	r := c.sendForStranger(ctx, stranger, size)
-	switch {
-	case r.answer == accepted:
-		c.noteOpen(k.rendition, r.res)
-	case r.answer == noVerdict || !k.refusesWrongCredentials(ctx, size):
-		k.pause()
-		return noVerdict
-	}
-	return r.answer
-}
-
-func (k *Claim) pause() { k.checker.pausedUntil.Add(k.key(allFiles), time.Now().Add(extensionPause)) }
-
-// refusesWrongCredentials reports whether the origin verifies credentials for the file. For a preview, it may only
-// require that there are some.
-func (k *Claim) refusesWrongCredentials(ctx context.Context, size int64) bool {
-	c := k.checker
-	if until, _ := c.verifiedUntil.Get(k.own.Key.ID); until.After(time.Now()) {
-		return true
-	}
-	if c.sendForStranger(ctx, k.own.WithWrongCredentials(), size).answer != refused {
-		return false
-	}
-	c.verifiedUntil.Add(k.own.Key.ID, time.Now().Add(verdict.TTL))
-	return true
-}
-
-// sendForStranger checks a file that the origin has just served. The response is closed.
-func (c *Checker) sendForStranger(ctx context.Context, stranger sharing.Request, size int64) result {
-	attempts := new(search.Attempts)
-	attempts.DoubtLack(true)        // a 404 is a refusal
-	attempts.Reserve(math.MaxInt32) // and no other origin knows a made-up session
-	r := c.send(ctx, check{&stranger, size, renewalTimeout, attempts})
-	r.close()
-	return r
-}
-
 // isDropped reports whether the origin closes this viewer's connections, although it has served another viewer since
 // the verdict with the given key expired. That is how nginx's status 444 refuses.
 func (k *Claim) isDropped(r result, key verdict.Key) bool {
@@ -329,14 +264,4 @@ func (k *Claim) isDropped(r result, key verdict.Key) bool {
 	expires, _ := k.verdicts.Use(key)
 	servedAt, _ := k.checker.servedAt.Get(sharing.GroupOf(k.own.Key, k.own.Path))
 	return !expires.IsZero() && servedAt.After(expires) && time.Since(servedAt) < renewalTimeout
-}
-
-// noteOpen makes viewers try the public files of a rendition first, if the origin has ignored the range of a check.
-// An origin that checks addresses says so with private.
-func (c *Checker) noteOpen(r renditionID, res *http.Response) {
-	until, wasTried := c.publicUntil.Get(r)
-	wasRefused := wasTried && until.IsZero()
-	if res.StatusCode == http.StatusOK && !wasRefused && !cachecontrol.Has(res.Header, "private") {
-		c.publicUntil.Add(r, time.Now().Add(time.Hour))
-	}
 }
