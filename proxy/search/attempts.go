@@ -39,7 +39,12 @@ func AttemptsOf(ctx context.Context) *Attempts {
 func (a *Attempts) SetOrigins(n int) { a.others.Store(int32(max(0, n-1))) }
 
 // Origins returns that number.
-func (a *Attempts) Origins() int { return 1 + int(a.others.Load()) }
+func (a *Attempts) Origins() int {
+	if a == nil {
+		return 1
+	}
+	return 1 + int(a.others.Load())
+}
 
 // Left returns how many requests may still be sent.
 func (a *Attempts) Left() int {
