@@ -99,6 +99,9 @@ func (c *Cache) joinFill(
 		if now := selectVariant(e.objects, req); now != cached || now != nil && now.meta.Load() != of {
 			return
 		}
+		if cached == nil && e.uncacheableUntil.After(time.Now()) { // a fill has ended since the lookup
+			return
+		}
 		for _, f = range e.fills {
 			if a.CanJoin(&f.request.Request) {
 				return
