@@ -3,6 +3,7 @@ package live
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"go.uber.org/zap"
@@ -30,6 +31,11 @@ func (r *Registry) OpenFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (*
 func (r *Registry) openForPeer(ctx context.Context, v *proxy.Viewer, k StreamKey) (*Feed, error) {
 	if named := (StreamKey{k.Path, v.Query}); named.isInternal() {
 		k = named // KeyOf never returns one
+	}
+	// This process would ask the new one for a feed that it lacks. That one would then stop borrowing the path's other
+	// feeds, and pull each a second time.
+	if v.NewProcess && r.lookup(k) == nil && slices.ContainsFunc(r.AtPath(k.Path), (*Feed).HasCredential) {
+		return nil, &proxy.Refusal{Reason: proxy.NotFound}
 	}
 	c, ok := forwardedCredential(v, k.Path)
 	if k.HasCredential() && !ok {

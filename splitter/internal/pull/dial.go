@@ -81,6 +81,10 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 	var from *upstreamSession // the connection that was redirected
 	for redirects := 0; ; redirects++ {
 		conn, err := p.dialOnce(ctx, w, target)
+		for conn.isOlderProcessWithout(err) && !slices.Contains(w.Avoid, conn.link.Origin) {
+			w.Avoid = append(slices.Clip(w.Avoid), conn.link.Origin)
+			conn, err = p.dialOnce(ctx, w, target)
+		}
 		for p.shouldAwaitOwner(conn, err) && proxy.Sleep(ctx, redialInterval) {
 			conn, err = p.dialOnce(ctx, w, target)
 		}
@@ -166,6 +170,11 @@ func (p *reconnectSupervisor) bypassesRules(link *proxy.Link, target *url.URL) b
 		return false
 	}
 	return p.cfg.HasAccessRules != nil && p.cfg.HasAccessRules()
+}
+
+// isOlderProcessWithout reports whether err says that an older process has only other feeds of the path. s may be nil.
+func (s *upstreamSession) isOlderProcessWithout(err error) bool {
+	return s != nil && s.link.Own && err != nil && proxy.Refused(err).Reason == proxy.NotFound
 }
 
 // noteOpened makes conn, whose open has returned err, the latest attempt.

@@ -85,6 +85,9 @@ func TestRTMPOriginChecksEachViewer(t *testing.T) {
 	a.playWithTokens(0)
 	b.playWithTokens(10)
 	origin.awaitPulls(20)
+	a.mustUpgrade()
+	a.playWithTokens(20)
+	origin.awaitPulls(30)
 }
 
 func TestAcceptedViewersShareOneRTMPPull(t *testing.T) {
@@ -95,13 +98,20 @@ func TestAcceptedViewersShareOneRTMPPull(t *testing.T) {
 	b.playWithTokens(10)
 	origin.awaitPulls(1)
 	for _, e := range []ingestEdge{a, b} {
-		pid := 0
-		out, err := e.upgrade()
-		if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
-			t.Fatalf("weir upgrade: %v\n%s", err, out)
-		}
-		e.stopAtCleanup(pid)
+		e.mustUpgrade()
 		e.playWithTokens(20)
 		origin.awaitPulls(1)
+		if e.countInLog("the new process does not serve") > 0 {
+			t.Error("a stranger has made the old process open a feed")
+		}
 	}
+}
+
+func (e ingestEdge) mustUpgrade() {
+	pid := 0
+	out, err := e.upgrade()
+	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
+		e.t.Fatalf("weir upgrade: %v\n%s", err, out)
+	}
+	e.stopAtCleanup(pid)
 }
