@@ -71,14 +71,14 @@ func TestLivePlaylist(t *testing.T) {
 			r.expect(r.get("/live/index.m3u8?token=abc"), 200, "*", "")
 			r.expect(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of epoch one", "")
 		}
-		r.expectOriginRequests("/live/index.m3u8", 2) // the second shows that it does not pass the token on
+		r.expectOriginRequests("/live/index.m3u8", 1)
 		r.expectOriginRequests("/live/seg12.ts", 1)
 		time.Sleep(playlistExpiry)
 		r.get("/live/index.m3u8?token=abc")
 		synctest.Wait() // the fill may still be running
-		r.expectOriginRequests("/live/index.m3u8", 3)
-		for i, req := range r.origin.requests("") {
-			if req.URL.RawQuery != "" && i != 1 {
+		r.expectOriginRequests("/live/index.m3u8", 2)
+		for _, req := range r.origin.requests("") {
+			if req.URL.RawQuery != "" {
 				t.Errorf("%s: an ignored parameter reached the origin", req.URL)
 			}
 		}

@@ -38,6 +38,7 @@ type objectMetadata struct {
 	CORSBySite   bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
 	ContentRange string `json:",omitempty"` // of a listed range; see listed_range.go
 	SetsCookie   bool   `json:",omitempty"` // of a manifest; see lacksCookie
+	HasKeys      bool   `json:",omitempty"` // of a playlist; see listsOpenFiles
 	HasRuleTTL   bool   `json:",omitempty"` // the option ttl has set the lifetime; see path_rules.go
 
 	Accepted time.Time `json:",omitzero"` // when the origin last accepted the credentials; see verdict.go

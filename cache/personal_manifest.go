@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"bytes"
 	"context"
 	"maps"
 	"net/http"
@@ -9,9 +10,11 @@ import (
 
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
+	"weir/cache/rules"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/forward"
 	"weir/proxy/manifest"
+	"weir/proxy/outcome"
 )
 
 // This file keeps viewers from sharing a manifest that the origin makes for each of them; see package sharing.
@@ -23,6 +26,7 @@ func (t *fillResponse) finishIfPersonal(m *objectMetadata) bool {
 		return false
 	}
 	m.SetsCookie = t.res.Header["Set-Cookie"] != nil
+	m.HasKeys = bytes.Contains(t.data, []byte("-KEY:"))
 	if m.HasRuleTTL && !m.SetsCookie {
 		return false
 	}
@@ -91,12 +95,21 @@ func (v *viewerRequest) compareManifest(m *objectMetadata) probeResult {
 	return probeServed
 }
 
-// compareOwn sends the viewer's own request. If the origin fails, or takes much longer than for m, m stands in.
+// compareOwn sends the viewer's own request, unless the stream needs no tokens. If the origin fails, or takes much
+// longer than for m, m stands in.
 func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMetadata) probeResult {
 	defer comparison.Fail()
+	timeout := staleWait + 2*m.Answered.Sub(m.Asked)
+	if comparison.IsForAll() && v.c.listsOpenFiles(m, timeout) {
+		comparison.Skip()
+		return shareResponse
+	}
+	if v.c.isUpstreamSilent(time.Now()) {
+		return shareResponse
+	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(v.req.Context())) // other viewers wait for the result
 	defer cancel()
-	timer := time.AfterFunc(staleWait+2*m.Answered.Sub(m.Asked), func() {
+	timer := time.AfterFunc(timeout, func() {
 		v.c.noteSilence()
 		cancel()
 	})
@@ -116,4 +129,51 @@ func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMeta
 	}
 	v.forward("request", res)
 	return probeServed
+}
+
+// listsOpenFiles reports whether a playlist plays without tokens, by filling its last segment, which is no preview.
+// gohlslib copies any query to its URIs, so a comparison alone would keep viewers from sharing its playlists.
+func (c *Cache) listsOpenFiles(m *objectMetadata, timeout time.Duration) bool {
+	info := c.live.Streams.Lookup(m.streamName())
+	if info != nil && len(info.Variants) > 0 {
+		if m = c.fillListed(info.Variants[0], m.Host, timeout); m == nil {
+			return false
+		}
+		info = c.live.Streams.Lookup(m.streamName())
+	}
+	if info == nil || m.HasKeys || len(info.Segments) == 0 {
+		return false
+	}
+	return c.fillListed(info.Segments[len(info.Segments)-1], m.Host, timeout) != nil
+}
+
+// fillListed returns the file as the origin gives it to anyone, or nil. It fetches at most one slice of a segment.
+func (c *Cache) fillListed(t keys.RequestTarget, host string, timeout time.Duration) *objectMetadata {
+	if t.Path == "" {
+		return nil
+	}
+	a := c.newInternalRequest(t, host)
+	o, _ := c.store.findOrLoad(a.Key.ID, a.Header)
+	if o == nil && c.sharing.CanPrefetch(&a.Request) && !c.optionsOf(a.Path).isBypassed {
+		var slice *rules.ByteRange
+		if !a.Class.IsManifest() {
+			slice = &rules.ByteRange{To: c.opt.slice()}
+		}
+		a.trace = new(outcome.Trace)
+		if f, _ := c.joinFill(a, a.Header, nil, nil, slice, nil); f != nil {
+			select {
+			case <-f.done:
+			case <-time.After(timeout):
+				c.noteSilence()
+			}
+		}
+		o, _ = c.store.table.find(a.Key.ID, a.Header)
+	}
+	if o == nil {
+		return nil
+	}
+	if m := o.meta.Load(); m.Status == http.StatusOK && m.Query == a.Key.Query && !sharing.IsHTML(m.Header) {
+		return m
+	}
+	return nil
 }

@@ -110,6 +110,12 @@ func (c *Comparison) End(text []byte, setsCookie bool) (isSame bool) {
 	return false
 }
 
+// IsForAll reports whether the result will hold for all viewers, because no file in the folder has needed a token.
+func (c *Comparison) IsForAll() bool { return c.key.tokens == "" }
+
+// Skip lets viewers share the manifest, because its files need no tokens.
+func (c *Comparison) Skip() { c.finish(GroupTTL) }
+
 // Fail lets viewers share the manifest for a moment, because the origin has not answered. It does nothing after End.
 func (c *Comparison) Fail() { c.finish(verdict.RetryDelay) }
 
