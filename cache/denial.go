@@ -162,7 +162,8 @@ func (v *viewerRequest) learnFromOwn(res *http.Response) {
 	}
 	isProbeServed := a != nil && v.c.sharing.LearnFromOwn(&a.Request, res)
 	if isProbeServed && a.Class.IsManifest() && v.attempts.Left() > 1 {
-		// Its segments need the headers that a fill finds.
+		// Its segments need the headers that a fill finds. A denial by redirect has marked the key.
+		v.c.store.table.update(a.Key.ID, func(e *tableEntry) { e.uncacheableUntil = time.Time{} })
 		o, m, _ := v.c.find(v.key, v.req, noDirectives, time.Now())
 		if f, isLeader := v.c.joinFill(a, v.req.Header, o, m, nil, &v.attempts); f != nil {
 			private, _ := v.waitForFill(f, isLeader, nil)
