@@ -101,7 +101,8 @@ func (r *Registry) openWith(ctx context.Context, v *proxy.Viewer, k StreamKey, c
 	req := feedOpenRequest{StreamKey: k, credential: c, needsQuery: k.isPersonal()}
 	for {
 		var err error
-		if req.allowance, err = r.reserveFeed(ctx, v, k); err != nil {
+		req.allowance, err = r.reserveFeed(ctx, v, k)
+		if err != nil {
 			return nil, err
 		}
 		f, err := r.openReserved(ctx, v, req)
