@@ -14,7 +14,7 @@ import (
 	"weir/proxy/search"
 )
 
-// Only a manifest shows which files are one rendition: episode1.ts and episode2.ts may be two segments, or two films
+// Only a manifest shows which files are one rendition: episode1.ts and episode2.ts may be two segments, or two titles
 // with a price each. A file that no manifest lists needs a verdict of its own.
 
 // maxListed bounds the segments and templates whose rendition is known, at about 130 bytes each.
