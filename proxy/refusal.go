@@ -29,7 +29,7 @@ const (
 	TooMany         Reason = "too-many"         // the client has reached its session limit
 	TooFast         Reason = "too-fast"         // the request rate limit is exceeded
 	Full            Reason = "full"             // all slots are in use
-	NoBandwidth     Reason = "no-bandwidth"     // -admission.bandwidth is exhausted
+	NoBandwidth     Reason = "no-bandwidth"     // -admission.bandwidth or -origin.bandwidth is exhausted
 	Draining        Reason = "draining"         // the node is shutting down
 	NoOrigin        Reason = "no-origin"        // no origin is configured for the path
 	OriginDown      Reason = "origin-down"      // no origin is reachable
@@ -85,7 +85,7 @@ var statusByReason = map[Reason]struct {
 		"A limit is reached: -admission.max-viewers, the viewers of the stream or its origins, VOD memory " +
 			"(-vod.memory, -vod.rtsp-buffer), or connections."},
 	NoBandwidth: {453, 503, "Not Enough Bandwidth",
-		"The stream's bit rate would exceed -admission.bandwidth."},
+		"The stream's bit rate would exceed -admission.bandwidth or -origin.bandwidth."},
 	Draining: {503, 503, "Shutting Down",
 		"This node is draining. The viewer should connect to another one."},
 	NoOrigin: {404, 404, "No Origin For This Path",
@@ -205,7 +205,7 @@ func Refused(err error) *Refusal {
 // Response returns the RTSP response for the refusal. req may be nil.
 func (r *Refusal) Response(req *wire.Request) *wire.Response {
 	code, phrase := r.RTSP()
-	if r.Reason == BadMedia && r.Detail != "" { // RTSP players show only the phrase
+	if r.Detail != "" && (r.Reason == BadMedia || r.Reason == NoBandwidth) { // RTSP players show only the phrase
 		phrase += fmt.Sprintf(": %.200s", strings.Join(strings.FieldsFunc(r.Detail, unicode.IsControl), " "))
 	}
 	res := &wire.Response{Code: code, Phrase: phrase}

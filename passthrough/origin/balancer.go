@@ -44,6 +44,7 @@ import (
 	"weir/proxy/pathrule"
 	"weir/proxy/search"
 	"weir/proxy/stream"
+	"weir/proxy/uplink"
 )
 
 const (
@@ -70,6 +71,7 @@ type Balancer struct {
 	dialer   *dialer
 	monitor  *monitor
 	router   *httpRouter
+	uplink   *uplink.Scheduler
 
 	configMu  sync.Mutex // serializes Discover, Configure and SetSource
 	discovery *discovery
@@ -78,6 +80,7 @@ type Balancer struct {
 var (
 	_ proxy.Upstream        = (*Balancer)(nil)
 	_ proxy.Origins         = (*Balancer)(nil)
+	_ uplink.Owner          = (*Balancer)(nil)
 	_ proxy.Part            = (*Balancer)(nil)
 	_ proxy.LivenessChecker = (*Balancer)(nil)
 )
@@ -94,8 +97,9 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	b := &Balancer{
 		Dial: (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext,
 		opts: &o, log: log.Named("passthrough"), groupHint: rate.Sometimes{Interval: time.Minute},
-		changed: make(chan struct{}, 1), catalog: catalog.New(groups),
+		changed: make(chan struct{}, 1), catalog: catalog.New(groups), uplink: uplink.New(),
 	}
+	b.uplink.SetBandwidth(o.Bandwidth)
 	b.table = &originTable{
 		opts: b.opts, catalog: b.catalog, index: search.NewIndex(), changes: map[*catalog.Entry]bool{},
 		origins: map[*catalog.Entry][]*origin{}, lookups: map[*catalog.Entry]chan struct{}{},
@@ -117,7 +121,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	metrics := newMetrics(reg, table, b.states, downloads)
 	b.recorder = &healthRecorder{opts: opts, table: table, metrics: metrics, states: b.states, log: log}
 	b.dialer = &dialer{
-		opts: opts, table: table, recorder: b.recorder, logins: logins, log: log,
+		opts: opts, table: table, recorder: b.recorder, logins: logins, log: log, uplink: b.uplink,
 		dial: func(ctx context.Context, network, addr string) (net.Conn, error) { return b.Dial(ctx, network, addr) },
 	}
 	b.monitor = &monitor{
@@ -189,6 +193,9 @@ func (b *Balancer) Run(ctx context.Context) error {
 	}
 	return nil
 }
+
+// Uplink implements [uplink.Owner]. It is internal to Weir.
+func (b *Balancer) Uplink() *uplink.Scheduler { return b.uplink }
 
 // Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {

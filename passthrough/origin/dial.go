@@ -20,6 +20,7 @@ import (
 	"weir/proxy/moment"
 	"weir/proxy/outcome"
 	"weir/proxy/tcp"
+	"weir/proxy/uplink"
 )
 
 // DialRTSP implements [proxy.Upstream]. It tries the candidates in order. The session counts toward the origin's load
@@ -107,6 +108,7 @@ type dialer struct {
 	table    *originTable
 	recorder *healthRecorder
 	logins   *login.Backoff
+	uplink   *uplink.Scheduler
 	log      *zap.Logger
 	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 
@@ -267,7 +269,7 @@ func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path stri
 		Leave:  o.linkOpened(c, path),
 		URL:    o.targetOf(path),
 		Header: o.Header,
-		TLS:    o.TLSConfig(),
+		TLS:    o.resumingTLS(),
 		Origin: o.name,
 		Fail:   fail,
 
@@ -328,7 +330,13 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 // open returns a connection to o, or to its proxy. For TLS, that is a tunnel to o.
 func (d *dialer) open(ctx context.Context, o *origin) (_ net.Conn, err error) {
 	if o.http != nil {
-		defer func() { o.http.NoteDial(err) }()
+		began := time.Now()
+		defer func() {
+			if err == nil {
+				d.noteConnectTime(o, time.Since(began))
+			}
+			o.http.NoteDial(err)
+		}()
 	}
 	if o.Proxy == nil {
 		return d.dial(ctx, "tcp", o.addr)
@@ -350,12 +358,17 @@ func (d *dialer) dialHTTP(ctx context.Context, o *origin) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
+	return d.handshake(ctx, o, c)
+}
+
+// handshake adds TLS to a new connection if o uses it. On an error, it closes c.
+func (d *dialer) handshake(ctx context.Context, o *origin, c net.Conn) (net.Conn, error) {
 	if !o.IsTLS() {
 		return tcp.Of(c), nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
-	secure := tls.Client(c, o.TLSConfig())
+	secure := tls.Client(c, o.resumingTLS())
 	if err := secure.HandshakeContext(ctx); err != nil {
 		c.Close() //nolint:errcheck // the handshake error takes precedence
 		return nil, err

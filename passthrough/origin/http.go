@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"net/netip"
 	"strings"
@@ -40,6 +41,9 @@ import (
 // The response headers must arrive within the timeout that package forward stores in the request's context. After that,
 // GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
 func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
+	if err := b.uplink.AdmitRequest(req); err != nil {
+		return nil, refuseUnsent(req, err)
+	}
 	req, err := withRepeatableBody(req)
 	if err != nil {
 		return nil, err
@@ -49,8 +53,16 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	body.Release(err == nil)
 	if err != nil {
 		b.hintAtGroups(req.URL.Path, err)
+		return nil, err
 	}
-	return res, err
+	switch _, isDuplex := res.Body.(io.Writer); {
+	case isDuplex, req.Method == http.MethodHead:
+	case forward.IsBuffered(res.Body):
+		b.uplink.CountResponse(res)
+	default: // outside the resumable body, which would take a pause for a stall
+		b.uplink.Pace(req, res)
+	}
+	return res, nil
 }
 
 // An httpRouter sends HTTP requests to the origins of their pool, with failover.

@@ -10,6 +10,7 @@ import (
 
 	"weir/passthrough/failover"
 	"weir/passthrough/internal/catalog"
+	"weir/proxy"
 )
 
 // Options configures a Balancer. Origins and sources are stored unparsed, because package flag would print a rejected
@@ -44,10 +45,15 @@ type Options struct {
 	Failover failover.Kinds // default live,vod,http
 	// Host selects the Host header sent to HTTP origins: "origin" for the origin's own, or "preserve" for the viewer's.
 	Host string // default origin
+	// Bandwidth is what the edge may take from all origins and sources together. Zero means no limit.
+	Bandwidth proxy.BitRate
 }
 
 // MinInterval is the shortest valid interval between health checks or DNS lookups.
 const MinInterval = 10 * time.Millisecond
+
+// minBandwidth catches a rate that lacks its unit.
+const minBandwidth proxy.BitRate = 64_000
 
 // Flags registers the balancer's flags in fs.
 func Flags(fs *flag.FlagSet) *Options {
@@ -87,6 +93,9 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.Host, "origin.host", "origin",
 		"host name for HTTP and RTMP origins, `origin|preserve`: the origin's own hostname, or the one that the "+
 			"viewer sent")
+	fs.Var(&o.Bandwidth, "origin.bandwidth",
+		"`rate` of the link to all origins and sources, such as 10Mbit/s. Live streams are then served first, and a "+
+			"new one that does not fit is refused. 0 means no limit")
 	return o
 }
 
@@ -115,6 +124,8 @@ func (o Options) validateScalars() error {
 	must(o.Handover >= 0, "origin.handover", o.Handover, "0 or more")
 	must(o.Resolve == 0 || o.Resolve >= MinInterval, "origin.dns-interval", o.Resolve, "0 or at least 10ms")
 	must(o.Host == "origin" || o.Host == "preserve", "origin.host", o.Host, "origin or preserve")
+	must(o.Bandwidth == 0 || o.Bandwidth >= minBandwidth, "origin.bandwidth", o.Bandwidth,
+		"0 or at least 64kbit/s, with a unit such as Mbit/s")
 	return errors.Join(errs...)
 }
 

@@ -2,6 +2,7 @@ package origin
 
 import (
 	"context"
+	"crypto/tls"
 	"net"
 	"net/netip"
 	"net/url"
@@ -30,6 +31,8 @@ type origin struct {
 	name string               // name of the entry, plus @ADDR if it has several addresses
 	addr string               // IP:port to dial, or host:port before the first lookup
 	http httpclient.Transport // connection pool of this origin; nil for RTSP
+
+	tlsSessions tls.ClientSessionCache // nil without TLS
 }
 
 // originState is the mutable state of an origin: health, load and statistics. It is carried over when a change of DNS
@@ -50,8 +53,9 @@ type originState struct {
 	since        time.Time      // time of the last change of health state
 	logged       string         // health state that was last logged
 	sessions     int
-	reserved     int       // sessions that selected this origin but have not started
-	reservedAt   time.Time // time of the last reservation
+	reserved     int           // sessions that selected this origin but have not started
+	reservedAt   time.Time     // time of the last reservation
+	connectTime  time.Duration // the shortest so far; 0 before the first
 
 	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
@@ -91,6 +95,9 @@ func (d *dialer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr, s
 	o := &origin{Entry: s, originState: st, name: originName(s, addr, several), addr: s.HostPort()}
 	if addr.IsValid() {
 		o.addr = hostport(addr, s.Port)
+	}
+	if s.IsTLS() {
+		o.tlsSessions = tls.NewLRUClientSessionCache(1)
 	}
 	if s.IsHTTP() {
 		dial := func(ctx context.Context) (net.Conn, error) { return d.dialHTTP(ctx, o) }

@@ -223,6 +223,9 @@ func (uc *upstreamConn) flush(rt *interleavedChannelMap, buf []byte) {
 			if t.pair != nil {
 				s.conn.rc.Sent(s.usage.pendingBytes)
 			}
+			if err := s.usage.uplink.Count(s.usage.pendingBytes, now); err != nil {
+				s.conn.abort(err.Error())
+			}
 			s.usage.pendingBytes = 0
 		}
 	}

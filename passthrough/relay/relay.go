@@ -38,6 +38,7 @@ import (
 	"weir/passthrough/failover"
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/uplink"
 )
 
 // Options configures a Relay.
@@ -122,6 +123,7 @@ type Relay struct {
 	ports       *portPool        // nil if UDP is disabled
 	Forward     *forward.Handler // handles HTTP requests
 	id          string           // identifies this edge in the Via headers of RTSP
+	uplink      *uplink.Scheduler
 	epoch       time.Time
 	readBuffers sync.Pool // of *readBuffer
 	migrations  migrationLimiter
@@ -158,7 +160,7 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 	}
 	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: newViaID(),
 		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{},
-		idle: make(chan struct{}), timeouts: defaultTimeouts}
+		idle: make(chan struct{}), timeouts: defaultTimeouts, uplink: uplink.Of(env.Upstream)}
 	r.readBuffers.New = newReadBuffer
 	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{

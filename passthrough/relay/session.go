@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/outcome"
+	"weir/proxy/uplink"
 	"weir/proxy/wire"
 )
 
@@ -39,6 +40,7 @@ type session struct {
 type sessionAccounting struct {
 	ticket       proxy.Ticket
 	start        time.Time
+	uplink       *uplink.Stream
 	bytes        atomic.Uint64
 	pendingBytes int // sent but not yet counted; owned by the upstream goroutine
 }
@@ -76,6 +78,7 @@ func (s *session) end(reason string) {
 		}
 		outcome.TraceOfSession(s.usage.ticket).SetSupplier(at.conn.link.Origin, false)
 		s.usage.ticket.Close()
+		s.usage.uplink.Close()
 		close(s.done)
 		s.log.Debug("session closed", zap.Uint64("bytes", s.usage.bytes.Load()),
 			zap.Duration("after", time.Since(s.usage.start).Round(time.Millisecond)), zap.String("reason", reason))

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/sdp"
+	"weir/proxy/uplink"
 	"weir/proxy/wire"
 )
 
@@ -189,6 +190,8 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 	now := time.Now()
 	s := &session{id: rand.Text(), conn: uc.viewer, log: uc.log, done: make(chan struct{}),
 		usage: sessionAccounting{ticket: ticket, start: now}, keepalive: keepaliveState{timeout: timeout}}
+	path, isLive := uc.viewer.rc.Viewer.Path, uc.sdp != nil && !uc.sdp.IsVOD()
+	s.usage.uplink = uc.relay.uplink.NewStream(uplink.Config{Name: path, Path: path, CanEnd: isLive})
 	s.binding.Store(&originSessionRef{uc, origin})
 	s.keepalive.lastSeen.Store(now)
 	s.keepalive.controlConn.Store(uc.viewer)

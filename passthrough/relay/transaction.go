@@ -119,6 +119,9 @@ func (c *viewerConn) ensureUpstream(
 		tx.upstream = uc
 		return nil
 	}
+	if err := c.relay.uplink.Admit(ctx, c.rc.Viewer.Path); err != nil {
+		return err
+	}
 	uc, err := c.dial(ctx, tx.req.URL, want, target)
 	switch {
 	case err != nil && len(want.Avoid) > 0 && proxy.Refused(err).Err == nil: // no origin was left to dial

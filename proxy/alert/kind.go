@@ -9,6 +9,7 @@ const (
 	ViewersLimited Kind = "viewers_limited"
 
 	StreamFailed     Kind = "stream_failed"
+	StreamBehind     Kind = "stream_behind"
 	MediaProblem     Kind = "media_problem"
 	BackupOnAir      Kind = "backup_on_air"
 	ConversionFailed Kind = "conversion_failed"

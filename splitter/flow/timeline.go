@@ -66,11 +66,14 @@ func (f *Flow) DateOf(pts time.Duration) time.Time {
 	return f.clock.timeline.zero().Add(pts)
 }
 
-// LiveEdge returns the PTS of the last frame, and when that has arrived. The flow must have had one.
+// LiveEdge returns the PTS of the last frame, and when that has arrived. Both are zero before the first.
 func (f *Flow) LiveEdge() (pts time.Duration, arrived time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	l := &f.clock.timeline
+	if l.track == nil {
+		return 0, time.Time{}
+	}
 	return rtp.Duration(l.ticks, l.track.Rate), l.track.arrived
 }
 

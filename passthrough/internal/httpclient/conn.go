@@ -48,8 +48,10 @@ type httpConn struct {
 	limited      io.LimitedReader // of stream; limits a response header
 	r            *bufio.Reader    // of limited
 	request      bytes.Buffer
-	idleSince    time.Time   // zero for a new connection
-	blockedSince moment.Time // when the running read began; zero if there is none
+	idleSince    time.Time     // zero for a new connection
+	idleWatch    chan struct{} // see watchIdle
+	isUsed       bool          // it has carried a request
+	blockedSince moment.Time   // when the running read began; zero if there is none
 }
 
 func newHTTPConn(t *syncTransport, conn net.Conn) *httpConn {
@@ -99,6 +101,7 @@ func (c *httpConn) hasUnreadBytes() bool {
 // roundTrip sends req and reads the response header. The response body then owns the connection. After an error, the
 // connection is closed.
 func (c *httpConn) roundTrip(req *http.Request, arm armFunc) (*http.Response, error) {
+	c.isUsed = true
 	b := &httpConnBody{conn: c, ctx: req.Context()}
 	res, err := c.exchange(req, func() { b.watch(arm()) })
 	if err != nil {
@@ -294,6 +297,7 @@ func (b *httpConnBody) end(err error) error {
 	case b.ended.Swap(true):
 	case (b.stopWatching == nil || b.stopWatching()) && err == io.EOF && b.isReusable:
 		b.conn.transport.putIdle(b.conn)
+		b.conn.transport.replenish(minReady)
 	default:
 		b.conn.close()
 	}

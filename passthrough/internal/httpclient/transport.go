@@ -11,6 +11,7 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -36,6 +37,8 @@ type Transport interface {
 	CloseIdleConnections()
 	// NoteDial takes the result of any dial to the origin, such as that of a probe.
 	NoteDial(err error)
+	// KeepReady makes the transport dial ahead from now on.
+	KeepReady(Spares)
 }
 
 // NewTransport returns the transport for the one origin that dial connects to, so that origins never share idle
@@ -69,14 +72,16 @@ type syncTransport struct {
 	duplex *http.Transport
 	dial   func(context.Context) (net.Conn, error)
 	log    *zap.Logger
+	spares atomic.Pointer[sparePool] // nil before KeepReady
 
-	mu       sync.Mutex
-	idle     []*httpConn // the oldest first
-	dials    map[*pendingDial]struct{}
-	open     map[*httpConn]struct{}
-	lostAt   time.Time // when a dial first went unanswered; zero after one has succeeded
-	sweeping bool      // a call of sweep is scheduled
-	unused   bool      // no request has begun since CloseIdleConnections
+	mu         sync.Mutex
+	idle       []*httpConn // the oldest first
+	dials      map[*pendingDial]struct{}
+	open       map[*httpConn]struct{}
+	lostAt     time.Time // when a dial first went unanswered; zero after one has succeeded
+	sweeping   bool      // a call of sweep is scheduled
+	unused     bool      // no request has begun since CloseIdleConnections
+	keepsAlive bool      // the origin has left a connection open after a response
 }
 
 // RoundTrip implements [http.RoundTripper].
@@ -104,6 +109,8 @@ func roundTrip(transport Transport, req *http.Request, arm armFunc) (*http.Respo
 		return nil, context.Cause(req.Context())
 	}
 	if c := t.takeIdle(); c != nil {
+		c.endIdleWatch()
+		t.prepareFor(req)
 		res, err := c.roundTrip(req, arm)
 		if !errors.Is(err, errStaleConn) || !search.AttemptsOf(req.Context()).Spend() {
 			return res, err
@@ -149,12 +156,15 @@ func (t *syncTransport) runDial(ctx context.Context, d *pendingDial) {
 	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(err error) { d.failed <- err })
 	defer t.setPending(d, false)
 	defer d.cancel()
-	nc, err := t.dial(ctx)
-	if err != nil {
-		d.failed <- err
-		return
+	c := t.claimSpare()
+	if c == nil {
+		nc, err := t.dial(ctx)
+		if err != nil {
+			d.failed <- err
+			return
+		}
+		c = newHTTPConn(t, nc)
 	}
-	c := newHTTPConn(t, nc)
 	select {
 	case d.dialed <- c:
 	case <-d.request.Done():
@@ -181,6 +191,9 @@ func (t *syncTransport) takeIdle() *httpConn {
 	if last < 0 {
 		return nil
 	}
+	for last > 0 && !t.idle[last].isUsed { // the origin knows the path's capacity only on a used one
+		last--
+	}
 	c := t.idle[last]
 	t.idle = slices.Delete(t.idle, last, last+1)
 	return c
@@ -194,6 +207,10 @@ func (t *syncTransport) putIdle(c *httpConn) {
 	if keep {
 		t.idle = append(t.idle, c)
 		t.scheduleSweep()
+		t.keepsAlive = t.keepsAlive || c.isUsed
+		if t.spares.Load() != nil {
+			t.watchIdle(c)
+		}
 	}
 	t.mu.Unlock()
 	if !keep {
@@ -268,5 +285,8 @@ func (t *syncTransport) NoteDial(err error) {
 	t.mu.Unlock()
 	for _, c := range dead {
 		c.close()
+	}
+	if err == nil {
+		t.replenish(minReady)
 	}
 }

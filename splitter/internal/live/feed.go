@@ -14,6 +14,7 @@ import (
 	"weir/proxy/sdp"
 	"weir/proxy/source"
 	"weir/proxy/stream"
+	"weir/proxy/uplink"
 	"weir/splitter/flow"
 )
 
@@ -68,6 +69,10 @@ type Feed struct {
 	hasLink     bool // see linkQuery
 	needsQuery  bool // see feedOpenRequest
 
+	uplink      *uplink.Stream
+	uplinkBytes uint64 // of Flow, at the last call of observeUplink
+	stopPull    context.CancelFunc
+
 	lastMedia, lastVideo moment.Time // see ObserveMedia
 
 	mu           sync.Mutex
@@ -91,7 +96,8 @@ type Origin struct {
 	IsPeer  bool   // another edge of the cluster
 	IsInput bool   // see InputKey; each edge reads the inputs itself, so none has to take the feed over
 
-	IsBackup bool // a backup encoder or URL
+	IsBackup   bool // a backup encoder or URL
+	UsesUplink bool // it is an -origin or a -source
 }
 
 // newUnlistedFeed returns a feed that serves only to ask upstream about k.
@@ -129,6 +135,7 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer || req.isTentative)
 	f.demux.feed, f.loops.id = f, newHopID()
+	f.uplink = r.uplink.NewStream(uplink.Config{Name: f.ID(), Path: f.Path, Query: f.RedactedQuery(), CanEnd: true})
 	f.extendGrace()
 	return f
 }
@@ -142,6 +149,8 @@ func (f *Feed) pull(ctx context.Context) (err error) {
 	defer wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
+	defer f.uplink.Close()
+	f.stopPull = cancel
 	wg.Go(func() {
 		defer cancel()
 		if proxy.Wait(ctx, f.opened) {
@@ -187,6 +196,7 @@ func (f *Feed) MarkUp(from Origin) {
 	if from.IsPeer {
 		f.direct.Store(false)
 	}
+	f.uplink.Reconnect(from.UsesUplink)
 	sample := f.sampleTraffic()
 	f.mu.Lock()
 	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample}
@@ -220,6 +230,7 @@ func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastVideo.Store(video)
 	if f.IsOpen() {
 		f.advanceTraffic()
+		f.observeUplink()
 	}
 	if d := findOutput[DiagnosticOutput](f); d != nil {
 		d.Check(time.Now())

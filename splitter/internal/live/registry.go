@@ -26,6 +26,7 @@ import (
 	"weir/proxy/httprule"
 	"weir/proxy/source"
 	"weir/proxy/stream"
+	"weir/proxy/uplink"
 	"weir/splitter/flow"
 	"weir/splitter/internal/ffmpeg"
 )
@@ -78,6 +79,7 @@ type Registry struct {
 	cfg        RegistryConfig
 	origins    proxy.Origins
 	catalog    stream.Catalog
+	uplink     *uplink.Scheduler
 	paths      *streamMetricsCollector
 	allowances *preAdmissionLimits
 	negative   negativeCache
@@ -107,7 +109,7 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 	}
 	r := &Registry{
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
-		catalog:  CatalogOf(cfg.Upstream),
+		catalog: CatalogOf(cfg.Upstream), uplink: uplink.Of(cfg.Upstream),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
 		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
 		verdicts: newVerdictSet(), checks: make(chan func(context.Context)), stopped: make(chan struct{}),
@@ -227,7 +229,7 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 		case start <- f:
 			start = nil
 		case <-f.opened:
-			return f, f.err
+			return f, f.awaitVerdict(ctx)
 		case <-silent:
 			err = ErrOriginsSilent
 		case <-ctx.Done():

@@ -110,6 +110,12 @@ func IsBuffering(s Source) bool {
 	return ok && b.IsBuffering()
 }
 
+// A SegmentedSource is a Source that delivers nothing of a segment until it has all of it.
+type SegmentedSource interface {
+	// LastProgress returns when bytes of an overdue segment last arrived.
+	LastProgress() time.Time
+}
+
 // An InProcessSourceOpener is the Conn of a link to a stream that is produced in this process, such as a linear
 // channel.
 type InProcessSourceOpener interface {

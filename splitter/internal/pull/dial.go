@@ -143,6 +143,12 @@ func (p *reconnectSupervisor) dialOnce(
 		link.Close()
 		return nil, errRedirectPastRules
 	}
+	if p.checked == nil && usesUplink(link) {
+		if err := p.feed.AdmitPull(ctx); err != nil {
+			link.Close()
+			return nil, err
+		}
+	}
 	conn := p.newSession(link, target)
 	conn.isSuccessor, p.current = successor != nil, conn
 	if link.Search != nil && p.mayUseRTMP() {
@@ -157,6 +163,12 @@ func (p *reconnectSupervisor) dialOnce(
 		return p.dialOnce(ctx, w, target)
 	}
 	return conn, err
+}
+
+// usesUplink reports whether a link leads to an origin or a source, and not to another edge or a part of this one.
+func usesUplink(l *proxy.Link) bool {
+	_, isLocal := l.Conn.(live.InProcessSourceOpener)
+	return l.Mark == "" && !l.Own && !isLocal
 }
 
 var errRedirectPastRules = errors.New("the target has another path, which the edge's access rules have not seen; " +

@@ -217,6 +217,7 @@ func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.feed.NoteAccepted(conn.acceptedUntil)
 	p.feed.MarkUp(live.Origin{
 		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
+		UsesUplink: usesUplink(conn.link),
 	})
 }
 

@@ -138,6 +138,9 @@ func (s *upstreamSession) checkTimeout(start, now time.Time) error {
 	if s.isInputOfPeer() {
 		timeout = max(timeout, s.sup.cfg.ReconnectTimeout)
 	}
+	if source, ok := s.source.(live.SegmentedSource); ok && now.Sub(source.LastProgress()) < timeout {
+		return nil
+	}
 	for i := range s.lastPacket {
 		at := s.lastPacket[i].Load()
 		hasStopped := s.sdp.Media[i].Type == "video" && !at.IsZero() && now.Sub(at) > 2*timeout

@@ -30,6 +30,7 @@ type LoadSample struct {
 	CacheHitRatio *float64  `json:"cache_hit_ratio,omitempty"` // nil without cacheable requests
 	CPUCores      *float64  `json:"cpu_cores,omitempty"`       // nil in the first sample
 	MemoryBytes   int64     `json:"memory_bytes"`
+	BitrateIn     int64     `json:"origin_bits_per_second"`
 }
 
 // LoadHistory lists samples, oldest first.
@@ -72,6 +73,7 @@ type cumulativeLoadCounters struct {
 	cpuSeconds   float64
 	failures     uint64
 	sent, filled int64 // bytes of the cache
+	received     int64 // bytes from origins
 }
 
 // Run samples the edge's load and alerts until ctx is done.
@@ -115,7 +117,9 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	sample := LoadSample{Time: now.at.UTC().Truncate(time.Second)}
 	sample.Viewers, sample.BitrateOut = s.audience()
 	now.cpuSeconds, sample.MemoryBytes = s.resourceUsage()
+	now.received = s.cfg.Balancer.Uplink().Received()
 	if !last.at.IsZero() {
+		sample.BitrateIn = int64(8 * float64(now.received-last.received) / now.at.Sub(last.at).Seconds())
 		sample.FailureRate = float64(now.failures-last.failures) / sampleInterval.Seconds()
 		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
 	}

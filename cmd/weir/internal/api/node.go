@@ -22,6 +22,7 @@ type NodeSummary struct {
 	CPUSeconds  float64              `json:"cpu_seconds"`
 	MemoryBytes int64                `json:"memory_bytes"`
 	KeepsState  bool                 `json:"keeps_state"`
+	UplinkLimit int64                `json:"origin_limit_bits_per_second,omitempty"` // -origin.bandwidth
 }
 
 func (s *Server) node(r *http.Request) (NodeSummary, error) {
@@ -32,6 +33,7 @@ func (s *Server) node(r *http.Request) (NodeSummary, error) {
 	n.IsEmpty = slices.ContainsFunc(s.cfg.Admin.Alerts(), func(a Alert) bool { return a.Cause == alert.NoInputs })
 	n.Viewers, n.BitrateOut = s.audience()
 	n.CPUSeconds, n.MemoryBytes = s.resourceUsage()
+	n.UplinkLimit = int64(s.cfg.Balancer.Uplink().Bandwidth())
 	c := s.newCatalog()
 	for _, name := range c.names {
 		n.Streams[c.state(name)]++

@@ -1179,6 +1179,7 @@ components:
         - memory_bytes
       properties:
         empty: {type: boolean, description: "The edge has no source or origin, and expects none."}
+        origin_limit_bits_per_second: {type: integer, description: "The value of -origin.bandwidth, if it is set."}
         keeps_state: {type: boolean, description: Changes through this API are saved to disk.}
         name: {type: string, description: "The name in the cluster, or else the host name."}
         version: *text
@@ -1206,6 +1207,7 @@ components:
         out_bits_per_second: *count
         live_streams: *count
         failures_per_second: {type: number, description: "Viewers' requests that failed, or were refused at a limit."}
+        origin_bits_per_second: {type: integer, description: What has arrived from origins and sources.}
         spared_bits_per_second: {type: integer, description: What viewers got without the origins sending it.}
         cache_hit_ratio: {type: number, description: "By bytes, from 0 to 1. Absent if the cache has sent none."}
         cpu_cores: {type: number, description: Absent in the first sample.}

@@ -155,6 +155,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts
+	balancer.Uplink().Register(n.Metrics)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "m3u", Part: n.lists})
@@ -259,6 +260,7 @@ func (n *Node) addAdmin(
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
+	n.alerts.Add(balancer.Uplink().Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}

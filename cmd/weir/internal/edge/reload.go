@@ -34,7 +34,7 @@ import (
 func isReloadable(name string) bool {
 	switch name {
 	case "origin", "splitter.source", "splitter.push", "abr", "timeshift", "timeshift.export", "m3u", "log.level",
-		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies", "rule":
+		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies", "rule", "origin.bandwidth":
 		return true
 	case "admission.ban", "admission.cluster":
 		return false
@@ -189,6 +189,7 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.applySources(*next.Origins); err != nil {
 		return err
 	}
+	r.origins.Uplink().SetBandwidth(next.Origins.Bandwidth)
 	for _, m := range r.modes {
 		m.Change(next.Flags)
 	}

@@ -18,6 +18,8 @@ const metrics = [
     note: () => 'per second'},
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
+  {title: 'Origin link', field: 'origin_bits_per_second', format: formatBitrate, color: 'accent', top: 1e6,
+    note: ({origin_limit_bits_per_second: limit}) => limit && `of ${formatBitrate(limit)}`},
   {title: 'Origins spared', field: 'spared_bits_per_second', format: formatBitrate, color: 'good', top: 1e6},
   {title: 'Live streams', field: 'live_streams', now: node => node.streams.live, format: formatCount, color: 'good',
     top: 2, note: node => `(${formatCount(node.streams.failed)} failed, ${formatCount(node.streams.idle)} idle)`},

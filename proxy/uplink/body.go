@@ -1,0 +1,93 @@
+package uplink
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"time"
+
+	"weir/proxy/playlist"
+	"weir/proxy/tcp"
+)
+
+// A body is the body of an origin's response, which is counted and paced. Close may be called concurrently with Read.
+type body struct {
+	io.ReadCloser
+	ctx       context.Context
+	scheduler *Scheduler
+	demand    *Demand
+	segment   *segmentTransfer // nil unless it is a live segment
+	endless   *Stream          // nil unless it may be a continuous live stream
+}
+
+// CountResponse counts a response that has already arrived whole.
+func (s *Scheduler) CountResponse(res *http.Response) {
+	s.count(viewer, int(max(res.ContentLength, 0)), 0)
+}
+
+// Pace makes the body of res, the response to req, share the link.
+func (s *Scheduler) Pace(req *http.Request, res *http.Response) {
+	b := &body{ReadCloser: res.Body, ctx: req.Context(), scheduler: s, demand: DemandOf(req.Context())}
+	res.Body = b
+	if b.demand == nil { // without the cache, segments of VOD cannot be told from live ones
+		b.demand = &Demand{isLive: playlist.IsSegmentName(req.URL.Path)}
+	}
+	switch d := b.demand; {
+	case res.StatusCode/100 != 2:
+	case d.Segment != Segment{}:
+		b.segment, d.isLive = s.beginSegment(d.Segment, res.ContentLength)
+	case isEndlessMedia(req, res) && !d.IsBackground():
+		b.endless, d.isLive = s.NewStream(Config{Path: req.URL.Path, CanEnd: true}), true
+	}
+}
+
+// isEndlessMedia reports whether res may be a continuous live stream, such as MPEG-TS or Icecast.
+func isEndlessMedia(req *http.Request, res *http.Response) bool {
+	kind, _, _ := strings.Cut(res.Header.Get("Content-Type"), "/")
+	isMedia := kind == "video" || kind == "audio" || kind == "multipart"
+	return res.ContentLength < 0 && isMedia && !playlist.IsSegmentName(req.URL.Path)
+}
+
+// Read implements [io.Reader].
+func (b *body) Read(p []byte) (int, error) {
+	paid := 0
+	if len(p) > 0 && b.scheduler.isPaced(b.demand.class()) {
+		paid = b.scheduler.await(b.ctx, b.demand, len(p))
+		p = p[:paid]
+	}
+	n, err := b.ReadCloser.Read(p)
+	b.count(n, paid, err)
+	return n, err
+}
+
+// ReadToPipe implements [tcp.PipeSource].
+func (b *body) ReadToPipe(p *tcp.Pipe) (int, error) {
+	if b.scheduler.isPaced(b.demand.class()) {
+		return 0, errors.ErrUnsupported
+	}
+	n, err := p.Fill(b.ReadCloser)
+	b.count(n, 0, err)
+	return n, err
+}
+
+func (b *body) count(n, paid int, err error) {
+	b.scheduler.count(b.demand.class(), n, paid)
+	switch {
+	case b.segment != nil:
+		b.segment.advance(n, err == io.EOF)
+	case b.endless != nil && b.demand.isLive:
+		// One that does not fit gets what the live streams leave. It is not cut off, since it may be a file.
+		b.demand.isLive = b.endless.measure(n, time.Now()) == nil
+	}
+}
+
+// Close implements [io.Closer].
+func (b *body) Close() error {
+	if b.segment != nil {
+		b.segment.end()
+	}
+	b.endless.Close()
+	return b.ReadCloser.Close()
+}
