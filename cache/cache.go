@@ -25,7 +25,7 @@
 //   - An object is metadata (meta.go) and a body, which package store keeps in chunks. storage.go connects the two
 //     packages. disk.go restores objects from disk, and reduces idle ones to stubs.
 //   - Package live knows what the fetched manifests say about files. live.go applies that to the objects, as after an
-//     encoder's restart, and listed_range.go caches listed byte ranges. Package prefetch chooses what to fetch ahead.
+//     encoder's restart, and listed_range.go caches listed byte ranges. prefetch.go fetches ahead.
 //   - Package purge provides the admin API and sends purges to other edges. purge.go applies them, and package
 //     purgelist keeps them for fills in flight and for stubs.
 //
@@ -71,6 +71,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/host"
+	"weir/proxy/uplink"
 	"weir/proxy/verdict"
 )
 
@@ -92,7 +93,8 @@ type Cache struct {
 	checker     *credential.Checker
 	hints       *learnedOriginBehavior
 	offload     *offload.Monitor
-	prefetch    prefetch.Prefetcher
+	prefetch    *prefetch.Prefetcher
+	uplink      *uplink.Scheduler
 	grants      *cors.Grants
 	purges      purgeState
 	fastPath    fastPathResponsePool
@@ -126,7 +128,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
-	c.prefetch = prefetch.Prefetcher{Streams: c.live.Streams, Keys: &c.keys, Fetch: c.prefetchFile}
+	c.prefetch, c.uplink = prefetch.New(c.live, &c.keys), uplink.Of(env.Upstream)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)
@@ -137,6 +139,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 		background: c.background, source: c,
 	}
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
+	c.store.tiers.IsLinkSlow = c.uplink.IsSlow
 	c.checker = credential.NewChecker(credential.Config{
 		Verdicts: c.verdicts, Timeout: o.Timeout, Send: c.roundTrip, Spawn: c.store.Spawn,
 	})

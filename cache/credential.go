@@ -177,7 +177,7 @@ func (v *viewerRequest) trackCheckedManifest(res *http.Response, o pathOptions) 
 	k := config.Of(v.req)
 	m.Key, m.Path = k.ID, keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
 	keyOf := func(t keys.RequestTarget) keys.Key { return config.From(k.Host(), t.Path, t.Query) }
-	v.c.checker.Learn(credential.Manifest{Name: m.Path, ID: k.Stream(), Text: text, Summary: info, KeyOf: keyOf})
+	v.c.checker.Learn(credential.Manifest{ID: k.Stream(), Summary: info, KeyOf: keyOf})
 	bare := manifest.EditQueries(text, config.Unkeyed("").Strip)
 	if len(bare) != len(text) {
 		info = media.Parse(m.Path, info.Class, bare)

@@ -20,6 +20,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
+	"weir/proxy/uplink"
 )
 
 // A cacheFill is one origin request on behalf of all viewers that want the same object. They wait for its result. The
@@ -32,6 +33,7 @@ type cacheFill struct {
 	slice      *rules.ByteRange // the range to request; nil for the whole object
 	attempts   *search.Attempts // the leader's, if there is one
 	trace      *outcome.Trace   // that of request, for the waiting viewers to read
+	demand     *uplink.Demand
 	hints      chan http.Header
 	private    chan *http.Response // delivers a response that only the leader may have
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
@@ -82,6 +84,10 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4),
 	}
 	f.attempts, f.trace = cmp.Or(leader, new(search.Attempts)), a.trace
+	f.demand = new(uplink.Demand)
+	if a.isBackground {
+		f.demand = uplink.Background()
+	}
 	if leader != nil {
 		f.private, f.leaderGone = make(chan *http.Response), make(chan struct{})
 	}
@@ -133,7 +139,8 @@ func (c *Cache) joinFill(
 func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
-	ctx, idle := originbody.WithIdleTimeout(ctx, f.c.opt.Timeout)
+	f.demand.Segment = f.c.live.SegmentOf(f.request.Key, f.request.Name)
+	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
 	defer idle.Stop()
 	if f.renewByHead(ctx) {
 		return

@@ -23,6 +23,8 @@ type fillRequest struct {
 	claim      *credential.Claim // set if the request is checked
 	byteRange  live.RangeRequest
 	trace      *outcome.Trace // of the viewer's request; may be nil
+
+	isBackground bool // it is a prefetch, or warms the cache
 }
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.

@@ -53,7 +53,11 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 	if !m.Sliced || isSameForAll && !o.HasGap(s.From, s.To) {
 		return nil
 	}
-	c, own := v.c, v.sliceRequest(m)
+	return v.c.fetcherFor(v.sliceRequest(m))
+}
+
+// fetcherFor returns a function that sends own with other ranges.
+func (c *Cache) fetcherFor(own sliceRequest) store.SliceFetcher {
 	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
 		return c.readRange(ctx, sliceRequest{own.meta, own.client, own.trace, own.claim, from, to}, read)
 	}
@@ -92,7 +96,10 @@ func (c *Cache) originFile(ctx context.Context, a *fillRequest) originbody.File 
 
 func (c *Cache) sendForSlice(req *http.Request) (*http.Response, error) { return c.roundTrip(req, nil) }
 
-// firstSlice returns the slice-aligned range that a fill should fetch for a Range request, or nil to fetch the whole
+// minSuffix is the fewest bytes that are requested from the end of a file, so that a small one arrives whole.
+const minSuffix = 32 << 10
+
+// firstSlice returns the range that a fill should fetch for a Range request, or nil to fetch the whole
 // object. Requests with credentials are never sliced, because later slices are fetched without them.
 func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.ByteRange {
 	if o != nil && !o.meta.Load().Sliced || !a.IsAnonymous() || req.Method != http.MethodGet {
@@ -110,12 +117,15 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 		return nil
 	}
 	unit := c.opt.slice()
-	if specs[0].From < 0 {
+	switch isSuffix := specs[0].From < 0; {
+	case isSuffix && c.uplink.IsSlow():
+		return &rules.ByteRange{From: -1, To: min(max(specs[0].To, minSuffix), 8*unit)}
+	case isSuffix:
 		return &rules.ByteRange{From: -1, To: unit}
 	}
 	from := specs[0].From / unit * unit
 	to := (min(specs[0].To, from+8*unit) + unit - 1) / unit * unit
-	return &rules.ByteRange{From: from, To: max(from+unit, to)}
+	return &rules.ByteRange{From: c.store.tiers.SliceStart(specs[0].From, unit), To: max(from+unit, to)}
 }
 
 // handleSlice handles the 206 response to the first slice request for an object.
@@ -153,9 +163,10 @@ func (t *fillResponse) handleSlice() {
 	t.body = t.idle.Wrap(body)
 	defer body.Close() //nolint:errcheck // read-only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
-	b := &store.Fill{From: s.From, To: requested.To, Partial: true}
-	if s.From%m.Chunk != 0 { // a suffix range starts mid-chunk; skip to the next chunk boundary
-		skip := m.Chunk - s.From%m.Chunk
+	own := sliceRequest{meta: m, client: t.request.Client, trace: t.request.trace, claim: t.request.claim}
+	b := &store.Fill{From: s.From, To: requested.To, Partial: true, Fetch: t.c.fetcherFor(own)}
+	if skip := m.Chunk - s.From%m.Chunk; skip < m.Chunk && t.slice.From < 0 && t.slice.To == t.c.opt.slice() {
+		// The suffix reaches further back than the viewer's, so its first chunk is not worth completing.
 		if _, err := io.CopyN(io.Discard, t.body, min(skip, requested.To-s.From)); err != nil {
 			t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: originbody.CauseOf(t.ctx, err)})
 			return

@@ -14,7 +14,6 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
-	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 )
 
@@ -60,7 +59,7 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 		return
 	}
 	m := o.meta.Load()
-	c.prefetch.Newest(c.trackPlaylist(m, info, was), m.key().Host(), c.options().Prefetch)
+	c.prefetchFiles(c.trackPlaylist(m, info, was), m.key().Host())
 	if _, _, skip, _ := media.ParseBlockingReload(m.Query); skip == "" && info.Class.IsLive() {
 		c.setLatest(m.streamName(), o, info) // other reloads are served from it from now on
 	}
@@ -99,8 +98,14 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 	}
 	for file, list := range ch.Ranges {
 		c.onListedRanges(m, c.idOf(file, host), list)
+		c.prefetch.OnRanges(host, file.Path, list)
+		if info.Class.IsLive() {
+			c.prefetchListed(file, host, list[0])
+		}
 	}
-	return ch.Next
+	c.live.RecordVariants(host, info)
+	newest := ch.Next[max(0, len(ch.Next)-c.options().Prefetch):]
+	return append(newest, c.prefetch.OnManifest(host, info)...)
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
@@ -175,28 +180,6 @@ func (c *Cache) markStale(targets []keys.RequestTarget, host string, until time.
 // dirOf returns path up to and including its last slash.
 func dirOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1] }
 
-// prefetchFile starts a background fill for t, unless it is cached or only a viewer can request it.
-func (c *Cache) prefetchFile(t keys.RequestTarget, host string) {
-	if o, _ := c.store.table.find(c.idOf(t, host), nil); o != nil || c.store.tiers.RAM.Limit() == 0 {
-		return // the common case needs no request
-	}
-	a := c.newInternalRequest(t, host)
-	if o := c.optionsOf(a.Path); o.isBypassed || o.credentials != nil || !c.sharing.CanPrefetch(&a.Request) {
-		return
-	}
-	a.trace = new(outcome.Trace)                              // for the viewers that join the fill
-	if _, isRanged := c.live.OwnerKeyOf(a.Key.ID); isRanged { // players request only parts of it
-		return
-	}
-	o, uncacheableUntil := c.store.table.find(a.Key.ID, a.Header)
-	if o != nil || !uncacheableUntil.IsZero() || c.store.hasStub(a.Key.ID) {
-		return
-	}
-	if _, first := c.joinFill(a, a.Header, nil, nil, nil, nil); first {
-		c.metrics.prefetched.inc()
-	}
-}
-
 // newerVersion returns the newest version of a live playlist if it is cached under another key and satisfies the
 // request: it contains what a blocking reload waits for, or it is recent enough for a plain reload.
 func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *objectMetadata) {
@@ -222,14 +205,12 @@ func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Ti
 
 // onAccess marks the object's stream as watched and prefetches the next segments. It is called at most once a second
 // per object.
-func (c *Cache) onAccess(m *objectMetadata, now time.Time) {
+func (c *Cache) onAccess(o *object, m *objectMetadata, now time.Time) {
 	if !c.hasMediaRules(m.Class) {
 		return
 	}
 	c.live.Streams.Touch(m.streamName(), now)
-	if m.Class == media.Segment && m.SharedID == "" && m.Status < http.StatusBadRequest {
-		c.prefetch.After(m.key(), m.Path, m.fileID(), c.options().Prefetch)
-	}
+	c.prefetchAfter(o, m)
 }
 
 // isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.

@@ -246,6 +246,11 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 	v.status = cacheStatus{fwd: why, collapsed: !first}
 	if !first {
 		a.trace.Join(f.trace)
+	} else if o == nil {
+		c.prefetchBeside(a)
+	}
+	if !a.isBackground {
+		f.demand.Promote()
 	}
 	res, end := v.waitForFill(f, first, timeout)
 	switch end {
@@ -418,6 +423,7 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 func (v *viewerRequest) fillRequest() *fillRequest {
 	a := v.c.newFillRequest(v.req)
 	a.Key, a.HasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
+	a.isBackground = v.isWarming()
 	if v.claim != nil {
 		a.Request, a.claim = v.claim.Request(), v.claim
 	}

@@ -116,7 +116,7 @@ func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMeta
 // touch records an access to o.
 func (c *Cache) touch(o *object, m *objectMetadata, now time.Time) {
 	if o.Touch(now) {
-		c.onAccess(m, now)
+		c.onAccess(o, m, now)
 	}
 }
 
@@ -275,6 +275,7 @@ func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Ti
 		out.extendDeadline()
 		out.writeString(b.multipart.Tail)
 	}
+	v.c.prefetchAfterRange(b.o, m, b.contentRange)
 	return true
 }
 
@@ -284,7 +285,7 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	s := b.ranges[i]
 	r := b.o.NewReader(s.From, s.To)
 	defer r.Close()
-	r.IsWarming = w.req.UserAgent() == warmUserAgent
+	r.IsWarming = w.isWarming()
 	r.Fetch = w.sliceFetcher(b.o, m, s)
 	if i == 0 && b.code < http.StatusBadRequest { // the splitter may hold an error back, and then wait for a stream
 		outcome.TraceOf(w.req.Context()).AwaitBody(now)
@@ -317,7 +318,7 @@ func (v *viewerRequest) handleReadError(err error) (done bool) {
 		v.forward("partial", nil)
 		return true
 	}
-	if err == store.ErrGone || err == store.ErrChanged {
+	if err == store.ErrGone || err == store.ErrChanged || err == store.ErrAbandoned {
 		return false
 	}
 	if _, ok := errors.AsType[*proxy.Refusal](err); !ok {

@@ -30,6 +30,8 @@ type PlaylistSummary struct {
 	Hint        keys.RequestTarget   // the next partial segment (EXT-X-PRELOAD-HINT)
 	Variants    []keys.RequestTarget // media playlists of a multivariant playlist
 	Inits       []keys.RequestTarget // init segments (EXT-X-MAP), newest last
+	Path        string               // of the manifest itself
+	Tracks      []playlist.Track     // of an MPD, with URIs that begin with a slash
 
 	encryptionKeys []keys.RequestTarget // EXT-X-KEY
 	ranges         rangesByFile
@@ -62,7 +64,7 @@ func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
 }
 
 func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
-	m := &PlaylistSummary{Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment}
+	m := &PlaylistSummary{Path: path, Class: StaticMPD, Last: -1, Update: d.Update, Target: d.Segment}
 	m.Life = strconv.FormatUint(d.Sum, 16)
 	if d.Live {
 		m.Class, m.Life, m.Turn, m.Window = LiveMPD, "", d.Period, d.Window
@@ -78,6 +80,14 @@ func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
 	}
 	for _, uri := range d.Folders {
 		m.Pieces = r.appendURI(m.Pieces, stripHost(uri))
+	}
+	for _, t := range d.Tracks {
+		t.Init, t.Template = r.resolveText(t.Init), r.resolveTemplate(t.Template)
+		for i, uri := range t.Segments {
+			t.Segments[i] = r.resolveText(uri)
+		}
+		t.Segments = slices.DeleteFunc(t.Segments, func(uri string) bool { return uri == "" })
+		m.Tracks = append(m.Tracks, t)
 	}
 	return m
 }
@@ -95,14 +105,14 @@ func stripHost(uri string) string {
 func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 	r := &uriResolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
-		m := &PlaylistSummary{Class: Multivariant, Last: -1}
+		m := &PlaylistSummary{Path: path, Class: Multivariant, Last: -1}
 		for _, v := range h.Variants {
 			m.Variants = r.appendURI(m.Variants, v.URI)
 		}
 		return m
 	}
 	m := &PlaylistSummary{
-		Class: LivePlaylist, Target: h.Target, PartTarget: h.PartTarget, Blocks: h.Blocks,
+		Path: path, Class: LivePlaylist, Target: h.Target, PartTarget: h.PartTarget, Blocks: h.Blocks,
 		First: int64(h.First()), Last: int64(h.Next()) - 1, Parts: h.Open, Hint: r.resolve(h.Hint),
 	}
 	if h.Stored {
@@ -159,6 +169,20 @@ func (m *PlaylistSummary) Duration() time.Duration {
 	return m.Target
 }
 
+// DurationOf returns the duration of the segment or part of an HLS playlist that has the given path, or 0.
+func (m *PlaylistSummary) DurationOf(path string) time.Duration {
+	hasPath := func(t keys.RequestTarget) bool { return t.Path == path }
+	for i, timing := range slices.Backward(m.Moments) {
+		if hasPath(m.Segments[i]) {
+			return timing.duration
+		}
+	}
+	if slices.ContainsFunc(m.Pieces, hasPath) && !slices.ContainsFunc(m.Inits, hasPath) {
+		return m.PartTarget
+	}
+	return 0
+}
+
 // Live reports whether m is an HLS media playlist that has not ended.
 func (m *PlaylistSummary) Live() bool { return m.Class == LivePlaylist }
 
@@ -206,6 +230,28 @@ func (r *uriResolver) resolve(uri string) keys.RequestTarget {
 	query := strings.Clone(u.RawQuery) // a substring would keep the whole playlist in memory
 	return keys.RequestTarget{Path: p, Query: query}
 }
+
+// resolveText is resolve with the result as a URI. It returns "" if that would be ambiguous.
+func (r *uriResolver) resolveText(uri string) string {
+	switch t := r.resolve(uri); {
+	case strings.Contains(t.Path, "?"):
+		return ""
+	case t.Query == "":
+		return t.Path
+	default:
+		return t.Path + "?" + t.Query
+	}
+}
+
+// resolveTemplate is resolveText for a DASH template, in which $Number%05d$ has no escape.
+func (r *uriResolver) resolveTemplate(template string) string {
+	return restoreWidths.Replace(r.resolveText(hideWidths.Replace(template)))
+}
+
+var (
+	hideWidths    = strings.NewReplacer("$Number%", "$Number~", "$Time%", "$Time~")
+	restoreWidths = strings.NewReplacer("$Number~", "$Number%", "$Time~", "$Time%")
+)
 
 // appendURI resolves uri and appends it to list, unless it repeats the last element: partial segments may be byte
 // ranges of one file.

@@ -97,6 +97,9 @@ func (s *StreamTracker) updateWeight(t *trackedStream) {
 	for file, list := range m.ranges {
 		weight += each + int64(len(file.Path)+len(file.Query)+16*cap(list))
 	}
+	for i := range m.Tracks {
+		weight += int64(m.Tracks[i].Size())
+	}
 	s.weight += weight - t.weight
 	t.weight = weight
 }

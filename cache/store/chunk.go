@@ -131,6 +131,8 @@ type RAM struct {
 	yielded     atomic.Int64         // subtracted from limit; see MemoryBudget
 	freed       chan struct{}        // signals that a chunk was freed; capacity 1
 
+	awaitingSlices atomic.Int64 // open readers that have waited for a slice
+
 	Patience time.Duration // how long Alloc waits for pinned memory to be freed; default 1s
 }
 

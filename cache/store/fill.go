@@ -7,19 +7,29 @@ import (
 	"io"
 	"slices"
 	"time"
+
+	"weir/proxy/uplink"
 )
 
-// A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it. It waits
-// for slow readers only if buffering ahead of them would evict too many other objects.
+// A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it, but a
+// large one neither runs far ahead of its readers nor continues without them.
 type Fill struct {
 	From    int64
 	To      int64 // exclusive; -1 for the end of the object
 	Partial bool  // the fill is a slice, not the whole object
+	// Fetch, if set, replaces CacheCallbacks.ReadPart for the bytes between the start of the first chunk and From.
+	Fetch SliceFetcher
 
 	o         *Object
 	pos       int64 // offset of the next byte; guarded by o.mu
 	published bool  // viewers may already have received the first bytes
 	began     time.Time
+	isHead    bool // it closes the hole of a chunk; see startHead
+
+	// These are guarded by o.mu.
+	demand       *uplink.Demand // of the origin request; may be nil
+	hasHadReader bool
+	leftAt       time.Time // when a reader gave up before the end of its range; zero once there is another
 
 	n       int                 // number of the current chunk
 	c       *Chunk              // the current chunk; nil if this fill is not writing it
@@ -34,8 +44,15 @@ type chunkAwaitingDisk struct {
 	c *Chunk
 }
 
-// covers reports whether the fill has yet to write the byte at off. o.mu must be held.
-func (b *Fill) covers(off int64) bool { return b.pos <= off && (b.To < 0 || off < b.To) }
+// covers reports whether the fill, or the one for the hole that it leaves, has yet to write the byte at off. o.mu must
+// be held.
+func (b *Fill) covers(off int64) bool {
+	if off < b.From {
+		chunk := b.o.meta().Chunk
+		return off/chunk == b.pos/chunk && b.pos < b.To
+	}
+	return b.pos <= off && (b.To < 0 || off < b.To)
+}
 
 // Begin attaches the fill to o. The caller must call End.
 func (b *Fill) Begin(o *Object) {
@@ -132,6 +149,7 @@ func (b *Fill) checkEOF(body io.Reader) error {
 
 // Reserve allocates the first chunk. If it succeeds, the object may be published to viewers.
 func (b *Fill) Reserve(ctx context.Context) error {
+	b.demand = uplink.DemandOf(ctx) // there are no readers yet
 	_, err := b.buffer(ctx)
 	b.published = err == nil
 	return err
@@ -152,6 +170,8 @@ func (b *Fill) buffer(ctx context.Context) ([]byte, error) {
 	}
 	at := int(b.pos - int64(n)*m.Chunk)
 	switch {
+	case b.isHead:
+		return b.c.mem[at : b.To-b.From], nil
 	case b.c != nil:
 		return b.c.AvailableBuffer(), nil
 	case b.Partial:
@@ -184,6 +204,8 @@ func (b *Fill) beginChunk(ctx context.Context, n int, m *BaseMetadata) error {
 	defer o.mu.Unlock()
 	if s := o.slot(n); s.ram == nil {
 		s.ram, s.complete, s.isUnread = c, false, true
+		s.hole = hole{to: int32(b.pos % m.Chunk)}
+		c.Advance(int(s.hole.to))
 		o.count(n, true)
 		c.Attach()
 		b.c = c
@@ -213,14 +235,25 @@ func (b *Fill) advance(k int) (evicted []RAMEntry) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	b.pos += int64(k)
-	if b.c != nil {
-		b.c.Advance(k)
-		if len(b.c.Bytes()) == b.full {
-			evicted = b.complete()
-		}
-	}
 	o.notify()
-	return evicted
+	if b.c == nil {
+		return nil
+	}
+	s := o.slot(b.n)
+	if b.isHead {
+		s.hole.from += int32(k)
+	} else {
+		b.c.Advance(k)
+	}
+	switch {
+	case len(b.c.Bytes()) < b.full:
+	case s.hole.from == s.hole.to:
+		s.hole = hole{}
+		return b.complete()
+	case !b.isHead:
+		b.startHead()
+	}
+	return nil
 }
 
 // complete adds the current chunk to the eviction index and, if the disk admits it, queues it for the disk. o.mu
@@ -288,48 +321,6 @@ func (b *Fill) flushToDisk() {
 		b.o.tiers.Disk.Write(b.o, r.n, r.c)
 	}
 	b.pending = b.pending[:0]
-}
-
-// startSlice starts fetching the missing bytes from chunk n to the end of its slice. If the offset want lies beyond
-// that, it fetches up to want, but at most 8 slices. The fill stops before the next chunk that is already present.
-// startSlice returns false if the cache has stopped. o.mu must be held.
-func (o *Object) startSlice(n int, want int64, fetch SliceFetcher) bool {
-	m := o.meta()
-	unit := o.tiers.Slice
-	from := int64(n) * m.Chunk
-	to := (from/unit + 1) * unit
-	if want < 0 {
-		want = m.Size
-	}
-	to = o.gapEnd(n, min(max(to, min(want, from+8*unit)), m.Size))
-	to = min((to+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
-	b := &Fill{From: from, To: to, Partial: true}
-	b.begin(o)
-	if fetch == nil {
-		fetch = o.readPart
-	}
-	if !o.tiers.Home.Spawn(func(ctx context.Context) { b.End(fetch(ctx, b.From, b.To, b.Run)) }) {
-		o.fills = o.fills[:len(o.fills)-1]
-		return false
-	}
-	return true
-}
-
-// gapEnd returns the offset of the first present chunk after chunk n, or to if that is smaller. mu must be held.
-func (o *Object) gapEnd(n int, to int64) int64 {
-	m := o.meta()
-	next, _ := o.search(n + 1)
-	for _, s := range o.slots[next:] {
-		if !s.isEmpty() {
-			return min(int64(s.n)*m.Chunk, to)
-		}
-	}
-	return to
-}
-
-// readPart is the default SliceFetcher.
-func (o *Object) readPart(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
-	return o.tiers.Home.ReadPart(ctx, o.info, from, to, read)
 }
 
 // TakeFilled returns the bytes that fills have received since the last call. Thus they count for one viewer only, also

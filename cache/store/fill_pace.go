@@ -11,10 +11,10 @@ const OrphanTimeout = 2 * time.Second
 // idleTimeout is how long a fill of unknown length continues without readers.
 const idleTimeout = 30 * time.Second
 
-// pace blocks a fill that is too far ahead of its readers, and ends one that has no readers left. It blocks in three
-// cases: the object is oversized (see Tiers.IsOversized), it is invalidated and of unknown size, or it is fetched in
-// slices while RAM is short. An oversized object without slices cannot be stored, so pace invalidates it and keeps only
-// the chunks that readers still need.
+// pace blocks a fill that is too far ahead of its readers, and ends one that has no readers left. Beyond awaitDemand,
+// it blocks to save memory: if the object is oversized (see Tiers.IsOversized), is invalidated and of unknown size, or
+// is fetched in slices while RAM is short. An oversized object without slices cannot be stored, so pace invalidates it
+// and keeps only the chunks that readers still need.
 func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	o := b.o
 	m := o.meta()
@@ -23,6 +23,9 @@ func (b *Fill) pace(ctx context.Context) (done bool, err error) {
 	if !b.Partial && b.isOrphaned(m, time.Now()) {
 		o.invalidate()
 		return true, ErrAbandoned
+	}
+	if err := b.awaitDemand(ctx, m); err != nil || b.isHead {
+		return false, err
 	}
 	oversized := !b.Partial && (o.tiers.IsOversized(max(m.Size, b.pos)) || o.invalid && m.Size < 0)
 	if !oversized && !(m.Sliced && o.tiers.RAM.IsUnderPressure()) {

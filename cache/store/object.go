@@ -65,6 +65,7 @@ type chunkLocation struct {
 	loading  bool  // being read from disk
 	touched  int64 // Unix second of the last access reported to the eviction index
 
+	hole       hole  // of ram, while it is being filled
 	readTo     int32 // offset in the chunk at which the last read ended
 	isUnread   bool  // no reader has reached the chunk since its fill
 	isDeclined bool  // ram is complete, and the disk has not admitted it

@@ -57,7 +57,7 @@ func (o *Object) unpinUnneeded() {
 func (o *Object) vacate(s *chunkLocation) {
 	o.setPinned(s, false)
 	c := s.ram
-	s.ram, s.complete, s.isDeclined = nil, false, false
+	s.ram, s.complete, s.isDeclined, s.hole = nil, false, false, hole{}
 	c.Detach()
 }
 

@@ -8,11 +8,14 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"weir/proxy/uplink"
 )
 
 // A Reader reads a byte range of an object, which may still be filling. It is not safe for concurrent use.
 type Reader struct {
 	o    *Object
+	from int64 // offset of the first byte
 	off  int64 // offset of the next byte; guarded by o.mu
 	want int64 // exclusive end of the range; -1 for the end of the object
 
@@ -27,8 +30,9 @@ type Reader struct {
 	loaded  int  // 1 + the number of the chunk that it last loaded from disk; 0 for none
 	counted int  // likewise, of the chunk that it last counted a request for
 
-	fetchOffset int64 // the offset that fetchTries counts slice fills for
-	fetchTries  int
+	fetchOffset      int64 // the offset that fetchTries counts slice fills for
+	fetchTries       int
+	isAwaitingSlices bool // it counts in RAM.awaitingSlices
 }
 
 // A SliceFetcher is CacheCallbacks.ReadPart for one object.
@@ -57,7 +61,7 @@ func (p *ReadResult) Close() {
 
 // NewReader returns a reader for the bytes from off up to want, or to the end if want is -1. The reader must be closed.
 func (o *Object) NewReader(off, want int64) *Reader {
-	r := &Reader{o: o, off: off, want: want}
+	r := &Reader{o: o, from: off, off: off, want: want}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.readers.count++; o.readers.count == 1 {
@@ -91,12 +95,9 @@ func (o *Object) HasGap(from, to int64) bool {
 	first := from / m.Chunk
 	for n := first; n*m.Chunk < to && n < first+lookAhead; n++ {
 		s := o.peek(int(n))
-		next := max(from, n*m.Chunk) // the first missing byte of this chunk
-		if s.ram != nil {
-			next = max(next, n*m.Chunk+int64(len(s.ram.Bytes())))
-		}
+		next := n*m.Chunk + int64(s.readableTo(int(max(from-n*m.Chunk, 0)))) // the first missing byte of this chunk
 		here := s.complete || s.disk || s.loading || next >= min(to, (n+1)*m.Chunk)
-		if !here && !slices.ContainsFunc(o.fills, func(b *Fill) bool { return b.covers(next) }) {
+		if !here && !o.isFilling(next) {
 			return true
 		}
 	}
@@ -128,6 +129,7 @@ func (r *Reader) Close() {
 	if o.readers.count--; o.readers.count == 0 {
 		o.readers.idleSince = time.Now()
 	}
+	r.leaveFills()
 	o.unfollow(r)
 	o.unpinUnneeded()
 	if o.readers.count == 0 && !o.hasData() {
@@ -162,7 +164,7 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 			continue // the chunk is now in RAM, or was lost
 		}
 		if !s.loading {
-			if err := r.ensureFill(n, m); err != nil {
+			if err := r.ensureFill(m); err != nil {
 				return ReadResult{}, err
 			}
 		}
@@ -179,7 +181,8 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *BaseMetadata) (ReadResult, bool) 
 		return ReadResult{}, false
 	}
 	from := int(r.off - int64(n)*m.Chunk)
-	to := len(c.Bytes())
+	s := r.o.slot(n)
+	to := s.readableTo(from)
 	if r.want >= 0 {
 		to = int(min(int64(to), r.want-int64(n)*m.Chunk))
 	}
@@ -187,7 +190,6 @@ func (r *Reader) nextInRAM(c *Chunk, n int, m *BaseMetadata) (ReadResult, bool) 
 		return ReadResult{}, false
 	}
 	c.Pin()
-	s := r.o.slot(n)
 	r.count(s, int64(to-from))
 	r.advance(int64(to - from))
 	if s.pinned && m.Sliced {
@@ -214,7 +216,7 @@ const maxFetchTries = 3
 
 // ensureFill makes sure that some fill will deliver the byte at r.off. It prefers a running fill close to that offset,
 // then starts a fill for the missing slice, and otherwise relies on a running fill further behind. o.mu must be held.
-func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
+func (r *Reader) ensureFill(m *BaseMetadata) error {
 	o := r.o
 	var later bool
 	for _, b := range o.fills {
@@ -223,6 +225,7 @@ func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
 		}
 		o.follow(r)
 		if !m.Sliced || r.off-b.pos <= m.Chunk { // a reader that is further ahead fetches its own slice
+			r.noteWait(b)
 			return nil
 		}
 		later = true
@@ -237,9 +240,14 @@ func (r *Reader) ensureFill(n int, m *BaseMetadata) error {
 	case m.Sliced && r.fetchTries < maxFetchTries:
 		r.fetchTries++
 		r.Fetched = true
-		if !o.startSlice(n, r.want, r.Fetch) {
+		b := o.newSlice(r.off, r.sliceEnd(m), r.Fetch)
+		if r.IsWarming {
+			b.demand = uplink.Background()
+		}
+		if !b.start(o) {
 			return ErrGone
 		}
+		r.noteWait(b)
 		o.follow(r)
 		return nil
 	case later:

@@ -14,7 +14,11 @@ type Tiers struct {
 	Slice  int64 // the fewest bytes that a slice fill requests
 	Home   CacheCallbacks
 	Filled *atomic.Uint64 // counts the bytes received by fills
+	// IsLinkSlow reports whether unrequested bytes would noticeably delay the requested ones. It may be nil.
+	IsLinkSlow func() bool
 }
+
+func (t *Tiers) isLinkSlow() bool { return t.IsLinkSlow != nil && t.IsLinkSlow() }
 
 // CacheCallbacks let the store look objects up and fetch missing ranges in the layer above. Except for ReadPart,
 // its methods are called with the object's lock held. No lock of a tier is held.

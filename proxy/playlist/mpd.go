@@ -33,6 +33,8 @@ type DASH struct {
 
 	// Representations has the Codecs and Resolution of the first ones that declare a codec.
 	Representations []Variant
+	// Tracks has the segments of the Representations, up to 16 MiB.
+	Tracks []Track
 }
 
 const (
@@ -46,14 +48,6 @@ var ErrNotMPD = errors.New("not an MPD")
 
 // ReadMPD parses an MPD. If it is truncated or malformed, the result covers the part before the error.
 func ReadMPD(text []byte) (*DASH, error) { return new(mpdParser).parse(text) }
-
-// MediaURIs returns the segment URIs of each Representation in an MPD, or its template with $Number$ or $Time$ left in
-// place. They total at most 16 MiB.
-func MediaURIs(text []byte) [][]string {
-	p := mpdParser{mediaBudget: 4 * MaxSize}
-	_, _ = p.parse(text) // other text has no URIs
-	return p.mediaURIs
-}
 
 func (p *mpdParser) parse(text []byte) (*DASH, error) {
 	if len(text) > MaxSize || !bytes.Contains(text, []byte("MPD")) {
@@ -117,9 +111,7 @@ type mpdParser struct {
 	hasMaxDuration bool    // the MPD has maxSegmentDuration
 	rangeURIs      int     // total bytes of the URIs in DASH.Ranges
 
-	mediaBudget int // in bytes
-	mediaURIs   [][]string
-	segments    []string // of the Representation
+	trackParser
 
 	start    float64 // of the Period, in seconds
 	offset   float64 // presentationTimeOffset
@@ -169,6 +161,7 @@ func (p *mpdParser) begin(e xml.StartElement) {
 	case "Initialization":
 		p.addRange(attrValue(e, "sourceURL"), attrValue(e, "range"))
 	}
+	p.beginTrackElement(e)
 	p.hashElement(e)
 }
 
@@ -212,10 +205,8 @@ func (p *mpdParser) end(name string) {
 				p.addFolder(p.expand(first))
 			}
 		}
-		if p.segments != nil {
-			p.mediaURIs = append(p.mediaURIs, p.segments)
-		}
-		p.level, p.segments = inAdaptationSet, nil
+		p.endTrack()
+		p.level = inAdaptationSet
 	case "AdaptationSet":
 		p.level = inPeriod
 	case "Period":
@@ -319,14 +310,11 @@ func (p *mpdParser) expand(ref string) string {
 	return p.resolve(strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(ref))
 }
 
-// addMedia adds a segment or template to DASH.Folders, and to the result of MediaURIs.
+// addMedia adds a segment or template to DASH.Folders and to its track.
 func (p *mpdParser) addMedia(ref string) {
 	uri := p.expand(ref)
 	p.addFolder(uri)
-	if ref != "" && p.mediaBudget >= len(uri) {
-		p.segments = append(p.segments, uri)
-		p.mediaBudget -= len(uri)
-	}
+	p.addSegment(uri)
 }
 
 // addFolder adds the directory of a segment to DASH.Folders. It skips directories whose names vary per segment.

@@ -12,7 +12,7 @@ func TestReadMPD(t *testing.T) {
 		t.Helper()
 		got, err := ReadMPD([]byte(text))
 		if got != nil {
-			got.Sum = 0 // see TestSumOfMPD
+			got.Sum, got.Tracks = 0, nil // see TestSumOfMPD and TestTracks
 		}
 		if err != nil || !reflect.DeepEqual(*got, want) {
 			t.Errorf("%s\n%+v, %v\nwant %+v", text, got, err, want)

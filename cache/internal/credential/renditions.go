@@ -2,15 +2,14 @@ package credential
 
 import (
 	"hash/maphash"
-	"net/url"
 	"path"
 	"regexp"
 	"slices"
 	"strings"
 
+	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/playlist"
 	"weir/proxy/search"
 )
 
@@ -25,9 +24,7 @@ type renditionID uint64
 
 // A Manifest is a playlist or MPD as a viewer has received it.
 type Manifest struct {
-	Name    string // see keys.NameOf
 	ID      string // of its key, which has no credentials
-	Text    []byte
 	Summary *media.PlaylistSummary
 	KeyOf   func(keys.RequestTarget) keys.Key // for its URIs
 }
@@ -60,34 +57,20 @@ func (c *Checker) learnPart(m Manifest) {
 // numberMark stands for the number or time in the ID of a template. It needs no escaping.
 const numberMark = "--number--"
 
-var templateNumber = regexp.MustCompile(`\$(Number|Time)(%0\d+d)?\$`)
-
 func (c *Checker) learnMPD(m Manifest) {
-	for _, uris := range playlist.MediaURIs(m.Text) {
+	for _, track := range m.Summary.Tracks {
 		var files []keys.RequestTarget
-		for _, uri := range uris {
-			if t, ok := resolve(m.Name, templateNumber.ReplaceAllString(uri, numberMark)); ok {
-				files = append(files, t)
-			}
+		for _, uri := range track.Segments {
+			files = append(files, live.TargetOf(uri))
 		}
 		switch {
 		case len(files) > 1:
 			c.learnFiles(m, files)
-		case len(files) == 1 && strings.Contains(files[0].String(), numberMark):
-			id := m.KeyOf(files[0]).ID
+		case track.Template != "":
+			id := m.KeyOf(live.TargetOf(track.Expand(numberMark))).ID
 			c.listed.Add(id, c.newRenditionID(m.ID, id))
 		}
 	}
-}
-
-func resolve(manifest, uri string) (t keys.RequestTarget, ok bool) {
-	ref, err := url.Parse(keys.EscapeURI(uri))
-	if err != nil || ref.Host != "" {
-		return t, false
-	}
-	u := keys.BaseOf(manifest).ResolveReference(ref)
-	name, err := keys.NameFromURL(u)
-	return keys.RequestTarget{Path: name, Query: u.RawQuery}, err == nil
 }
 
 // learnFiles records the segments of one playlist or Representation. Those with another folder or kind of name, such as

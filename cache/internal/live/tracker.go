@@ -25,6 +25,7 @@ type Tracker struct {
 	files   *hashlru.Map[string, *rangedFile] // by key ID
 	ranges  *hashlru.Map[fileRange, struct{}] // the listed ranges of files
 	started *hashlru.Map[string, time.Time]   // by host and directory; see RecordStart
+	parents *hashlru.Map[string, string]      // by host and path; see RecordVariants
 }
 
 // NewTracker returns a Tracker for manifests of about limit bytes.
@@ -33,6 +34,7 @@ func NewTracker(limit int64) *Tracker {
 		Streams: media.NewStreamTracker(MaxStreams, limit),
 		files:   hashlru.New[string, *rangedFile](MaxStreams),
 		ranges:  hashlru.New[fileRange, struct{}](maxListedRanges),
+		parents: hashlru.New[string, string](MaxStreams),
 		started: hashlru.New[string, time.Time](MaxStreams),
 	}
 }

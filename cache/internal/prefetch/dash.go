@@ -1,0 +1,128 @@
+package prefetch
+
+import (
+	"cmp"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+	"weak"
+
+	"weir/cache/internal/live"
+	"weir/cache/keys"
+	"weir/cache/media"
+	"weir/proxy/playlist"
+	"weir/proxy/search"
+)
+
+// A track is a Representation. A segment's value is its number or time in the template, or its index in the list.
+type track struct {
+	*playlist.Track
+	manifest *media.PlaylistSummary
+}
+
+// trackOf returns the track that has a segment or init section, or nil. m may be nil.
+func trackOf(m *media.PlaylistSummary, name string) (found *track) {
+	if m == nil {
+		return nil
+	}
+	for i := range m.Tracks {
+		t := track{&m.Tracks[i], m}
+		if live.TargetOf(t.Init).Path == name {
+			return &t
+		}
+		if value, ok := t.valueOf(name); ok {
+			found = &t
+			if _, hasNext := t.following(value); hasNext { // otherwise the next Period may continue the template
+				break
+			}
+		}
+	}
+	return found
+}
+
+func (t *track) name() string {
+	return t.manifest.Path + "?" + live.TargetOf(cmp.Or(t.Template, t.Init)).Path
+}
+
+func (t *track) valueOf(name string) (value int64, ok bool) {
+	before, _, isTemplate := strings.Cut(t.Template, "$")
+	if !isTemplate {
+		i := slices.IndexFunc(t.Segments, func(uri string) bool { return live.TargetOf(uri).Path == name })
+		return int64(i), i >= 0
+	}
+	after := live.TargetOf(t.Template[strings.LastIndexByte(t.Template, '$')+1:]).Path
+	digits, hasPrefix := strings.CutPrefix(name, before)
+	digits, hasSuffix := strings.CutSuffix(digits, after)
+	if !hasPrefix || !hasSuffix {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(digits, 10, 62)
+	return int64(n), err == nil
+}
+
+func (t *track) following(value int64) (next int64, exists bool) {
+	switch {
+	case t.Template == "":
+		return value + 1, value+1 < int64(len(t.Segments))
+	case t.manifest.Class == media.LiveMPD:
+		return t.Following(value, time.Since(cmp.Or(t.manifest.Begun, time.Now().Add(time.Second))))
+	}
+	return t.Following(value, 0)
+}
+
+// segment returns the zero value if a list has no such segment.
+func (t *track) segment(value int64) keys.RequestTarget {
+	switch {
+	case t.Template != "":
+		return live.TargetOf(t.Expand(strconv.FormatInt(value, 10)))
+	case value < int64(len(t.Segments)):
+		return live.TargetOf(t.Segments[value])
+	}
+	return keys.RequestTarget{}
+}
+
+// OnManifest indexes the tracks of an MPD. It returns the new segments that viewers of a live one wait for.
+func (p *Prefetcher) OnManifest(host string, m *media.PlaylistSummary) (next []keys.RequestTarget) {
+	for i := range m.Tracks {
+		t := track{&m.Tracks[i], m}
+		first := t.segment(0).Path
+		for _, key := range []string{search.Family(first), path.Dir(first), search.Family(live.TargetOf(t.Init).Path)} {
+			p.mpds.Add(host+key, weak.Make(m))
+		}
+		if len(t.Segments) == 1 {
+			p.OnRanges(host, first, nil)
+		}
+		last, isWatched := p.awaited.Get(host + t.name())
+		if value, exists := t.following(last); isWatched && exists {
+			p.awaited.Remove(host + t.name())
+			if p.isExpected(place{host + t.name(), value}) {
+				next = append(next, t.segment(value))
+			}
+		}
+	}
+	return next
+}
+
+// afterInMPD is After for DASH.
+func (p *Prefetcher) afterInMPD(f File, r rendition, n int) (next []keys.RequestTarget) {
+	t, isLive := r.track, r.manifest.Class == media.LiveMPD
+	requested, _ := t.valueOf(f.Path)
+	if p.keys.From(f.Key.Host(), f.Path, t.segment(requested).Query).ID != f.ID { // the query is this viewer's own
+		return nil
+	}
+	value, exists := t.following(requested)
+	p.expected.Add(place{r.name, value}, time.Now())
+	if isLive && !exists && t.Template != "" {
+		p.awaited.Add(r.name, requested)
+	}
+	if !isLive && !p.isExpected(place{r.name, requested}) {
+		return nil
+	}
+	for exists && len(next) < n {
+		next = append(next, t.segment(value))
+		value, exists = t.following(value)
+	}
+	return next
+}
