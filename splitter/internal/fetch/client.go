@@ -37,21 +37,30 @@ type SourceHTTPClient struct {
 	FailbackDelay time.Duration        // likewise
 	History       *live.SegmentHistory // likewise, but never nil
 	HTTP          http.Client
-	entry         listEntry   // the last one with headers that Open has followed
-	linkUsed      atomic.Bool // the link's connection has been used
-	inHandshake   atomic.Bool // a TLS handshake has started and not completed
+	tlsSessions   tls.ClientSessionCache // of other servers than that of Link
+	entry         listEntry              // the last one with headers that Open has followed
+	linkUsed      atomic.Bool            // the link's connection has been used
+	inHandshake   atomic.Bool            // a TLS handshake has started and not completed
 }
 
 // dialTimeout limits the connections that a SourceHTTPClient dials itself, as opposed to the one in its Link.
 const dialTimeout = 5 * time.Second
 
+// maxTLSSessions is enough for the hosts of playlists, segments and keys.
+const maxTLSSessions = 4
+
+// maxIdleConns keeps the connections of segments that are fetched at once, and thus their TCP windows.
+const maxIdleConns = 4
+
 // NewSourceHTTPClient returns a client for the source at l. log may be nil.
 func NewSourceHTTPClient(l *proxy.Link, log *zap.Logger) *SourceHTTPClient {
 	w := &SourceHTTPClient{Link: l, Log: log, History: new(live.SegmentHistory)}
+	w.tlsSessions = tls.NewLRUClientSessionCache(maxTLSSessions)
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)
 	w.HTTP.Transport = &http.Transport{
 		DialContext: w.dial, DialTLSContext: w.dialTLS, Protocols: http1, DisableCompression: true,
+		MaxIdleConnsPerHost: maxIdleConns,
 	}
 	w.HTTP.CheckRedirect = w.checkRedirect
 	w.HTTP.Jar, _ = cookiejar.New(nil) // never fails without options
@@ -84,7 +93,7 @@ func (hc *SourceHTTPClient) isLinkAddr(addr string) bool {
 // other server with the system's root certificates.
 func (hc *SourceHTTPClient) dialTLS(ctx context.Context, network, addr string) (net.Conn, error) {
 	host, _, _ := net.SplitHostPort(addr)
-	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12}
+	config := &tls.Config{ServerName: host, MinVersion: tls.VersionTLS12, ClientSessionCache: hc.tlsSessions}
 	if hc.isLinkAddr(addr) && hc.Link.TLS != nil {
 		config = hc.Link.TLS.Clone()
 	}

@@ -2,11 +2,9 @@
 package hlssource
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"hash/crc32"
 	"io"
 	"net/http"
@@ -55,6 +53,8 @@ type playlistFollower struct {
 	isOptional bool      // the source continues without it, so it is retried forever
 	isExtra    bool      // it belongs to an extra
 	markers    markerReader
+	ahead      readAhead
+	progress   *downloadProgress
 
 	renewalAge time.Duration // see requestRenewal
 
@@ -88,7 +88,8 @@ func newMultivariant(h *playlist.HLS, base *url.URL) *multivariant {
 
 func newPlaylistFollower(w *fetch.SourceHTTPClient) *playlistFollower {
 	l := &playlistFollower{client: w, recycled: make(chan []byte, 1), newest: new(atomic.Pointer[multivariant])}
-	l.substitute = new(atomic.Pointer[substitute])
+	l.substitute, l.progress = new(atomic.Pointer[substitute]), new(downloadProgress)
+	l.ahead.running = map[aheadKey]aheadDownload{}
 	l.limitMemory(maxSegmentBytes)
 	return l
 }
@@ -456,51 +457,4 @@ func (l *playlistFollower) fetchDecrypted(
 		return b, err
 	}
 	return l.decrypt(ctx, b, key)
-}
-
-func (l *playlistFollower) fetch(ctx context.Context, r playlist.Range, limit int64, memory []byte) ([]byte, error) {
-	u, err := resolve(l.currentURL, r.URI)
-	if err != nil {
-		return nil, err
-	}
-	fields := http.Header{}
-	if r.Size > 0 {
-		fields.Set("Range", fmt.Sprintf("bytes=%d-%d", r.Offset, r.Offset+r.Size-1))
-	}
-	ctx, leave := l.gate.enter(ctx, l.isExtra)
-	defer leave()
-	res, err := l.client.Get(ctx, u, fields)
-	if err != nil {
-		return nil, err
-	}
-	defer res.Body.Close()
-	body, size := io.Reader(res.Body), cmp.Or(r.Size, res.ContentLength)
-	if r.Size > 0 && res.StatusCode == http.StatusOK { // the server ignores Range, and sends the whole file
-		if _, err := io.CopyN(io.Discard, body, r.Offset); err != nil {
-			return nil, fmt.Errorf("skip to a byte range: %w", err)
-		}
-		body = io.LimitReader(body, r.Size)
-	}
-	return readAll(body, size, limit, memory)
-}
-
-var errTooLarge = errors.New("too large")
-
-// readAll reads at most limit bytes, into memory if that is large enough. The declared size is only a hint for the
-// allocation.
-func readAll(body io.Reader, size, limit int64, memory []byte) ([]byte, error) {
-	if room := min(max(size, 0), limit) + bytes.MinRead; int64(cap(memory)) < room {
-		memory = make([]byte, 0, room)
-	}
-	b := bytes.NewBuffer(memory[:0])
-	if size <= limit {
-		if _, err := b.ReadFrom(io.LimitReader(body, limit+1)); err != nil {
-			return nil, err
-		}
-		size = int64(b.Len())
-	}
-	if size > limit {
-		return nil, fmt.Errorf("%w: the limit is %d MiB", errTooLarge, limit>>20)
-	}
-	return b.Bytes(), nil
 }

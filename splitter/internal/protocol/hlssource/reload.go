@@ -31,6 +31,10 @@ func (l *playlistFollower) isRenumbered(next uint64) bool {
 	return next > l.latest.Next()+max(holdBack, l.latest.Next()-l.startSequence())
 }
 
+// maxQueued is how many segments wait to be played, within the memory budget. On a distant link they bridge TCP's slow
+// start, which follows every pause between downloads.
+const maxQueued = 8
+
 // forEachSegment calls play for first and each following segment, while the next ones are prefetched. It returns why
 // there are no more.
 func (l *playlistFollower) forEachSegment(
@@ -38,7 +42,7 @@ func (l *playlistFollower) forEachSegment(
 ) (err error) {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
-	segments, ended := make(chan *downloadedSegment, 1), make(chan error, 1)
+	segments, ended := make(chan *downloadedSegment, maxQueued), make(chan error, 1)
 	go l.prefetch(ctx, segments, ended)
 	for s := first; s != nil; s = <-segments { // drains the channel, even after an error
 		if err == nil {
@@ -88,11 +92,13 @@ var errEnded = errors.New("the playlist has ended")
 // prefetchAll downloads segments until the playlist ends or fails. It skips a missing segment, as players do. It fails
 // if holdBack segments in a row are missing, since nothing is left to play then, unless the playlist is optional.
 func (l *playlistFollower) prefetchAll(ctx context.Context, segments chan<- *downloadedSegment) error {
+	defer l.ahead.keep(nil)
 	for missing := 0; ; {
 		if err := l.awaitSegment(ctx); err != nil {
 			return err
 		}
 		l.failBack(ctx)
+		l.fetchAhead(ctx)
 		s, err := l.withBudget(ctx, l.fetchWithRetry)
 		if err != nil && l.failOver(ctx) {
 			continue
@@ -174,13 +180,13 @@ func (l *playlistFollower) fetchWithRetry(ctx context.Context) (s *downloadedSeg
 const (
 	// retryInterval is the shortest delay between two requests for the same file.
 	retryInterval = 200 * time.Millisecond
-	// minRequestTimeout is the shortest timeout of a request. The timeout is two target durations if that is longer,
+	// minRequestTimeout is how long a request may be silent. The timeout is two target durations if that is longer,
 	// since that much media is buffered.
 	minRequestTimeout = 5 * time.Second
 )
 
-// retry calls do until it succeeds or the duration within has passed. It retries at least once. Each call has a
-// timeout, because a connection can die silently.
+// retry calls do until it succeeds or the duration within has passed. It retries at least once. Each call has an
+// idle timeout, because a connection can die silently.
 func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do func(context.Context) error) error {
 	limit := minRequestTimeout
 	if l.latest != nil {
@@ -188,7 +194,7 @@ func (l *playlistFollower) retry(ctx context.Context, within time.Duration, do f
 	}
 	since, pause := time.Now(), retryInterval
 	for tries := 1; ; tries++ {
-		try, end := context.WithTimeout(ctx, limit)
+		try, end := l.progress.withIdleTimeout(ctx, limit)
 		err := do(try)
 		end()
 		if err == nil || errors.Is(err, errTooLarge) || tries > 1 && time.Since(since) > within ||
