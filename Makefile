@@ -223,6 +223,10 @@ bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk an
 bench-offload: ## measure a cache's origin traffic, disk writes and CPU; needs trafficserver, and a minute per row; ROWS='small-disk|small-ats'
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkOffload$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench
 
+.PHONY: bench-uplink
+bench-uplink: ## measure an edge behind an emulated narrow or distant link, three times; needs root, and ten minutes; ROWS='seek|zap'
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkUplink$$/^($(or $(ROWS),.*))$$' -benchtime 1x -count 3 -timeout 30m ./cmd/weir/e2e/bench
+
 .PHONY: bench-live
 bench-live: programs ## compare CPU, memory and delay of live streams with nginx-rtmp, in ten minutes; ROWS='hls|srt', OLD=commit
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkLive$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench \

@@ -98,8 +98,18 @@ func Of(u proxy.Upstream) *Scheduler {
 	return New()
 }
 
-// SetBandwidth states the bandwidth, or with 0 that it is unknown. It applies to running transfers too.
-func (s *Scheduler) SetBandwidth(r proxy.BitRate) { s.bandwidth.Store(int64(r)) }
+// SetBandwidth states the bandwidth, or with 0 that it is unknown. It applies to running transfers too, but ends no
+// stream that has been admitted.
+func (s *Scheduler) SetBandwidth(r proxy.BitRate) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.bandwidth.Swap(int64(r)) == int64(r) {
+		return
+	}
+	for st := range s.watched {
+		st.isOnTrial = false
+	}
+}
 
 // Bandwidth returns the value of SetBandwidth.
 func (s *Scheduler) Bandwidth() proxy.BitRate { return proxy.BitRate(s.bandwidth.Load()) }

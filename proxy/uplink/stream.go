@@ -263,7 +263,7 @@ func (st *Stream) isJuniorTo(other *Stream) bool {
 	if other == st || isReplaced {
 		return false
 	}
-	return !other.isOnTrial || st.began.IsZero() || !other.began.After(st.began)
+	return st.began.IsZero() || st.isExcess || !other.began.After(st.began)
 }
 
 // isInTheWay reports whether a lingering pull takes what a watched stream needs. A stream that has never kept time may
