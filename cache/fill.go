@@ -87,6 +87,7 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 	f.demand = new(uplink.Demand)
 	if a.isBackground {
 		f.demand = uplink.Background()
+		f.demand.IsPrefetch = leader == nil
 	}
 	if leader != nil {
 		f.private, f.leaderGone = make(chan *http.Response), make(chan struct{})

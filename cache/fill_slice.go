@@ -116,6 +116,10 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	if !ok || specs[0].To == live.OpenRangeEnd { // the object may be growing (RFC 8673)
 		return nil
 	}
+	isWhole := specs[0] == rules.RangeSpec{From: 0, To: -1} // ffmpeg and VLC request segments that way
+	if isWhole && o == nil && c.isListedWhole(a) {
+		return nil
+	}
 	unit := c.opt.slice()
 	switch isSuffix := specs[0].From < 0; {
 	case isSuffix && c.uplink.IsSlow():
@@ -126,6 +130,11 @@ func (c *Cache) firstSlice(req *http.Request, o *object, a *fillRequest) *rules.
 	from := specs[0].From / unit * unit
 	to := (min(specs[0].To, from+8*unit) + unit - 1) / unit * unit
 	return &rules.ByteRange{From: c.store.tiers.SliceStart(specs[0].From, unit), To: max(from+unit, to)}
+}
+
+// isListedWhole reports whether a manifest lists the requested file as one segment.
+func (c *Cache) isListedWhole(a *fillRequest) bool {
+	return c.live.ManifestOf(a.Key.Stream()) != nil && !c.prefetch.HasRanges(a.Key.Host(), a.Name)
 }
 
 // handleSlice handles the 206 response to the first slice request for an object.

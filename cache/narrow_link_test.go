@@ -70,6 +70,7 @@ func TestFillStopsWithoutReaders(t *testing.T) {
 	f("a download", serveFile(body, `"a"`), "", 1400_000, "; hit")
 	f("an open range", serveFile(body, `"a"`), "0-", 1400_000, "; hit")
 	f("an origin without ranges", withoutRanges, "", 2500_000, "fwd=uri-miss")
+	f("a whole range from such an origin", withoutRanges, "0-1", 1400_000, "fwd=uri-miss")
 }
 
 func TestFillGoesOnForAnotherReader(t *testing.T) {

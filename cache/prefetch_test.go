@@ -160,3 +160,13 @@ func TestViewerOvertakesWarming(t *testing.T) {
 		})
 	})
 }
+
+func TestListedSegmentIsNotSliced(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		r := startNarrow(t, serveTitle(fragmentedPlaylist, 3<<20))
+		r.get("/a.m3u8")
+		r.expect(r.get("/0.m4s", "Range", "bytes=0-"), 206, randomBytes(3<<20), "")
+		r.expectOriginRequests("/0.m4s", 1)
+	})
+}

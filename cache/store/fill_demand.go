@@ -93,7 +93,7 @@ func (b *Fill) awaitDemand(ctx context.Context, m *BaseMetadata) (err error) {
 				o.invalidate()
 			}
 			return ErrAbandoned
-		case b.shouldYield():
+		case b.shouldYield(), b.isPaused(m):
 			err = o.pollWait(ctx)
 		default:
 			return nil
@@ -112,13 +112,32 @@ func (b *Fill) isUnwanted(m *BaseMetadata) bool {
 		return true
 	case b.isHead, !b.Partial && !isLarge:
 		return false
-	case !m.Sliced: // a player that has got a whole range will ask for the next, which would start over
-		return b.o.readers.count == 0 && (isUnread || isCanceled && time.Since(b.leftAt) > returnTimeout)
+	case !m.Sliced && isCanceled:
+		return b.o.idleFor() > returnTimeout
+	case b.isPaused(m):
+		return b.o.idleFor() > idleTimeout
+	case !m.Sliced:
+		return isUnread && b.o.readers.count == 0
 	case !isCanceled && !isUnread:
 		return false
 	}
 	isWorthCompleting := b.pos%m.Chunk > m.Chunk*3/4 || time.Since(b.leftAt) < quickFill
 	return b.c == nil || !isWorthCompleting
+}
+
+// isPaused reports whether the fill of a large file waits for a player that has got a whole range. Without slices, its
+// next range would start the file over. o.mu must be held.
+func (b *Fill) isPaused(m *BaseMetadata) bool {
+	isLarge := !b.Partial && m.Size-b.pos > maxUnwanted
+	return isLarge && b.hasHadReader && b.o.idleFor() > returnTimeout
+}
+
+// idleFor returns how long the object has had no reader. mu must be held.
+func (o *Object) idleFor() time.Duration {
+	if o.readers.count > 0 {
+		return 0
+	}
+	return time.Since(o.readers.idleSince)
 }
 
 // shouldYield reports whether the unrequested bytes of a slice wait, because the link is slow, and a viewer waits for

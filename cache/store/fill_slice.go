@@ -90,6 +90,7 @@ func (o *Object) Prefetch(from, to int64) bool {
 		}
 		b := o.newSlice(at, to, nil)
 		b.demand = uplink.Background()
+		b.demand.IsPrefetch = true
 		return b.start(o)
 	}
 	return false

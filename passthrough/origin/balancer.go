@@ -130,7 +130,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.router = &httpRouter{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,
 		streams: consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: log}), log: log,
-		credentials: newCredentialPolicy(), manifestMemory: semaphore.NewWeighted(longManifestMemory),
+		credentials: newCredentialPolicy(), manifestMemory: semaphore.NewWeighted(longManifestMemory), uplink: b.uplink,
 	}
 	b.discovery = &discovery{
 		table: table, dialer: b.dialer, log: log, discovered: map[string]*catalog.Entry{}, invalid: map[string]bool{},

@@ -14,18 +14,22 @@ import (
 // connections and split slices than those cost.
 const minDistance = 10 * time.Millisecond
 
+// minSplitLimit is the lowest max that has room for the second requests of split slices.
+const minSplitLimit = 32
+
 // noteConnectTime records how long a successful dial of an HTTP origin took. The shortest one is the round-trip time.
 func (d *dialer) noteConnectTime(o *origin, elapsed time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	was := o.isDistant()
 	if o.connectTime == 0 || elapsed < o.connectTime {
 		o.connectTime = max(elapsed, 1)
 	}
-	switch is := o.isDistant(); {
-	case is && !was:
+	was := o.isSlow
+	o.isSlow = o.isDistant() && (o.Max == 0 || o.Max >= minSplitLimit)
+	switch {
+	case o.isSlow && !was:
 		d.uplink.AddDistant(1)
-	case was && !is:
+	case was && !o.isSlow:
 		d.uplink.AddDistant(-1)
 	}
 	if o.isDistant() {

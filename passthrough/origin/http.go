@@ -22,6 +22,7 @@ import (
 	"weir/proxy/login"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
+	"weir/proxy/uplink"
 )
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
@@ -74,15 +75,22 @@ type httpRouter struct {
 	streams   *consistency.Tracker
 	downloads *download.Tracker
 	metrics   *metrics
+	uplink    *uplink.Scheduler
 	log       *zap.Logger
 
 	credentials    credentialPolicy
 	manifestMemory *semaphore.Weighted // see longManifestMemory
 }
 
+// prefetchHeadroom is how many places a prefetch leaves at an origin with a limit, for a viewer's audio and video.
+const prefetchHeadroom = 2
+
 func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
 	q := selectionCriteria{
 		protocol: httpProtocol, path: req.URL.Path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
+	}
+	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
+		q.headroom = prefetchHeadroom
 	}
 	rr := &retryableRequest{
 		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),

@@ -78,7 +78,7 @@ func (hr *httpRouter) readManifest(x *exchange, needsText bool, timeout time.Dur
 		return nil, hr.refetchManifest(x, timeout)
 	}
 	kind, err := x.recognize(timeout)
-	if err != nil || !needsText && x.rewriteByLine(kind) {
+	if err != nil || !needsText && hr.rewriteByLine(x, kind) {
 		return nil, err
 	}
 	text, _, err = hr.rewriteManifest(x, kind, timeout)
@@ -99,13 +99,14 @@ func (x *exchange) recognize(timeout time.Duration) (playlist.Kind, error) {
 
 // rewriteByLine rewrites an uncompressed playlist of unknown length while it is read, and reports whether the response
 // is one.
-func (x *exchange) rewriteByLine(kind playlist.Kind) bool {
+func (hr *httpRouter) rewriteByLine(x *exchange, kind playlist.Kind) bool {
 	if kind != playlist.Playlist || x.res.ContentLength >= 0 || manifest.IsGzip(x.coding()) {
 		return false
 	}
 	isHLS, captured := false, *x // a copy, so that the exchanges of other responses stay off the heap
 	x.res.Body.(*httpclient.Body).ReplaceLines(func(line []byte) []byte {
 		isHLS = isHLS || hasHLSTag(line)
+		hr.uplink.NoteManifest(captured.req.URL.Path, line)
 		if isHLS && captured.mayRewrite(line) {
 			return captured.rewriteHLS(line)
 		}
@@ -158,7 +159,7 @@ func (hr *httpRouter) rewriteManifest(
 	text, isWhole := manifest.Decode(data, x.coding())
 	switch {
 	case isWhole && hasMemory:
-	case x.rewriteByLine(kind), x.rewrite(text) == nil:
+	case hr.rewriteByLine(x, kind), x.rewrite(text) == nil:
 		return nil, false, nil
 	case !hasMemory:
 		return nil, false, errManifestMemory
@@ -171,6 +172,7 @@ func (hr *httpRouter) rewriteManifest(
 		describeWhole(x.res, len(data))
 	}
 	body.Replace(data)
+	hr.uplink.NoteManifest(x.req.URL.Path, text)
 	return text, isChanged, nil
 }
 

@@ -56,6 +56,7 @@ type originState struct {
 	reserved     int           // sessions that selected this origin but have not started
 	reservedAt   time.Time     // time of the last reservation
 	connectTime  time.Duration // the shortest so far; 0 before the first
+	isSlow       bool          // it counts in uplink.Scheduler.AddDistant
 
 	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
@@ -178,16 +179,19 @@ func (o *origin) load(now time.Time) int {
 
 // isFull reports whether the origin has reached this edge's session limit, or the capacity across all edges that its
 // agent reports. o.mu must be held.
-func (o *origin) isFull(now time.Time) bool {
+func (o *origin) isFull(now time.Time) bool { return o.isNearlyFull(now, 0) }
+
+// isNearlyFull is isFull with a number of places kept free.
+func (o *origin) isNearlyFull(now time.Time, headroom int) bool {
 	own := o.load(now)
-	if o.Max > 0 && own >= o.Max {
+	if o.Max > 0 && own+headroom >= o.Max {
 		return true
 	}
 	all := own
 	if n, ok := o.agent.load(); ok {
 		all = n + o.reserved
 	}
-	return o.agent.capacity > 0 && all >= o.agent.capacity
+	return o.agent.capacity > 0 && all+headroom >= o.agent.capacity
 }
 
 // isAtLimit is isFull for a caller that does not hold o.mu.

@@ -54,6 +54,7 @@ func newPool(proto protocol, prefix string) *pool {
 
 // A selectionCriteria holds the criteria for selecting an origin.
 type selectionCriteria struct {
+	headroom     int // places that must stay free at the origin
 	protocol     protocol
 	path         string          // in canonical form
 	stickyKey    string          // requests with equal keys go to the same origin; empty for none
@@ -241,7 +242,7 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 			if p.protocol == httpProtocol {
 				set.draining = append(set.draining, o)
 			}
-		case o.isFull(now):
+		case o.isNearlyFull(now, q.headroom):
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
 		case o.isUsable() && o.isFlooded(p, q):

@@ -191,7 +191,7 @@ func (uc *upstreamConn) newSession(origin string, timeout time.Duration, ticket 
 	s := &session{id: rand.Text(), conn: uc.viewer, log: uc.log, done: make(chan struct{}),
 		usage: sessionAccounting{ticket: ticket, start: now}, keepalive: keepaliveState{timeout: timeout}}
 	path, isLive := uc.viewer.rc.Viewer.Path, uc.sdp != nil && !uc.sdp.IsVOD()
-	s.usage.uplink = uc.relay.uplink.NewStream(uplink.Config{Name: path, Path: path, CanEnd: isLive})
+	s.usage.uplink = uc.relay.uplink.NewStream(uplink.Config{Name: path, Path: path, CanEnd: isLive, Burst: time.Second})
 	s.binding.Store(&originSessionRef{uc, origin})
 	s.keepalive.lastSeen.Store(now)
 	s.keepalive.controlConn.Store(uc.viewer)

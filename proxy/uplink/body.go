@@ -31,17 +31,26 @@ func (s *Scheduler) CountResponse(res *http.Response) {
 func (s *Scheduler) Pace(req *http.Request, res *http.Response) {
 	b := &body{ReadCloser: res.Body, ctx: req.Context(), scheduler: s, demand: DemandOf(req.Context())}
 	res.Body = b
-	if b.demand == nil { // without the cache, segments of VOD cannot be told from live ones
-		b.demand = &Demand{isLive: playlist.IsSegmentName(req.URL.Path)}
+	if b.demand == nil {
+		b.demand = new(Demand)
 	}
-	switch d := b.demand; {
-	case res.StatusCode/100 != 2:
-	case d.Segment != Segment{}:
-		b.segment, d.isLive = s.beginSegment(d.Segment, res.ContentLength)
+	switch d, seg := b.demand, s.segmentOf(req); {
+	case res.StatusCode/100 != 2, res.ContentLength > maxSegmentSize:
+	case seg != Segment{}:
+		b.segment, d.isLive = s.beginSegment(seg, res.ContentLength)
+	case playlist.Of(req.URL.Path).IsManifest():
+		d.isLive = true
 	case isEndlessMedia(req, res) && !d.IsBackground():
-		b.endless, d.isLive = s.NewStream(Config{Path: req.URL.Path, CanEnd: true}), true
+		b.endless, d.isLive = s.NewStream(Config{Path: req.URL.Path, CanEnd: true, Burst: endlessBurst}), true
 	}
 }
+
+const (
+	// maxSegmentSize is the size in bytes above which a file is no live segment, whatever its name.
+	maxSegmentSize = 32 << 20
+	// endlessBurst is how long a server may take to send its GOP cache or burst over a narrow link.
+	endlessBurst = 10 * time.Second
+)
 
 // isEndlessMedia reports whether res may be a continuous live stream, such as MPEG-TS or Icecast.
 func isEndlessMedia(req *http.Request, res *http.Response) bool {
@@ -77,9 +86,10 @@ func (b *body) count(n, paid int, err error) {
 	switch {
 	case b.segment != nil:
 		b.segment.advance(n, err == io.EOF)
-	case b.endless != nil && b.demand.isLive:
+	case b.endless != nil:
 		// One that does not fit gets what the live streams leave. It is not cut off, since it may be a file.
-		b.demand.isLive = b.endless.measure(n, time.Now()) == nil
+		b.endless.measure(n, time.Now()) //nolint:errcheck // see above
+		b.demand.isLive = b.endless.fits
 	}
 }
 

@@ -37,6 +37,7 @@ type lagDetector struct {
 	lagSample
 	zero        time.Time // when position 0 would have arrived without any delay
 	rises       int       // successive samples with a growing lag; the bursts of a source cause only one
+	firstRise   lagSample // of those
 	settled     lagSample // since which the lag has hardly changed
 	lateSince   time.Time // since when it exceeds alertLag
 	hasKeptTime bool
@@ -59,7 +60,7 @@ func (st *Stream) observeLag(position time.Duration, arrived time.Time) {
 	}
 	d.measure(position, arrived)
 	if d.holdSince.IsZero() {
-		d.detect()
+		d.detect(time.Since(st.scheduler.backgroundAt.Load()) < holdInterval)
 	} else {
 		d.review()
 	}
@@ -79,15 +80,21 @@ func (d *lagDetector) measure(position time.Duration, arrived time.Time) {
 		start := lagSample{at: arrived}
 		*d = lagDetector{zero: zero, settled: start, expected: start, hasKeptTime: d.hasKeptTime}
 	}
+	if d.zero.Sub(zero) > onTime/2 { // a server's burst does not show that its encoder keeps time
+		d.settled = lagSample{at: arrived}
+	}
 	if zero.Before(d.zero) {
 		d.zero = zero
 	}
-	lag := zero.Sub(d.zero)
+	lag, before := zero.Sub(d.zero), d.current
 	d.rises++
-	if lag <= d.current {
+	if lag <= before {
 		d.rises = 0
 	}
 	d.lagSample = lagSample{arrived, lag}
+	if d.rises == 1 {
+		d.firstRise = d.lagSample
+	}
 	if (lag - d.settled.current).Abs() > minLag {
 		d.settled = d.lagSample
 	}
@@ -99,16 +106,19 @@ func (d *lagDetector) measure(position time.Duration, arrived time.Time) {
 	}
 }
 
-// detect starts a hold if the stream has lost more time than it does by itself.
-func (d *lagDetector) detect() {
+// detect starts a hold if the stream has lost more time than it does by itself. hasRivals reports whether background
+// transfers are running.
+func (d *lagDetector) detect(hasRivals bool) {
 	unexplained := d.current - d.expected.current - time.Duration(d.ownLoss*float64(d.at.Sub(d.expected.at)))
 	switch {
-	case unexplained <= 0:
+	case unexplained <= 0, d.current < onTime:
 		d.expected = d.lagSample
-	case d.current < onTime:
-		d.expected.at = d.at
-	case unexplained > minLag<<min(d.vainHolds, 10) && d.rises >= 2:
-		d.holdSince, d.checked, d.lossBefore = d.at, d.lagSample, d.lossSince(d.expected)
+	case d.current < minLag, d.rises < 2:
+	case unexplained > minLag<<min(d.vainHolds, 10)-onTime:
+		d.holdSince, d.checked, d.lossBefore = d.at, d.lagSample, 0
+		if hasRivals {
+			d.lossBefore = min(d.lossSince(d.expected), d.lossSince(d.firstRise))
+		}
 	}
 }
 

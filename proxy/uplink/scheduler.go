@@ -2,7 +2,7 @@
 //
 // A receiver can limit a TCP sender only by reading more slowly. A Scheduler therefore paces the bodies of HTTP
 // responses (body.go). It counts pulls, but never delays them. If the link's bandwidth is known, it also refuses a new
-// Stream that does not fit. Otherwise it acts only while a stream falls behind the clock (lag.go).
+// Stream that does not fit (admission.go). Otherwise it acts only while a stream falls behind the clock (lag.go).
 //
 // The package starts no goroutines and calls nothing back, so its methods may be called with any lock held, unless they
 // take a context.
@@ -61,25 +61,30 @@ type Scheduler struct {
 	busyUntil moment.Time            // a transfer has recently waited for maxPause in vain
 	shedUntil moment.Time            // likewise, if the stream has kept time before; lingering pulls end
 
+	backgroundAt moment.Time // when a background transfer last read
+	startedAt    moment.Time // when a pull last started
+	shedAt       moment.Time // when a lingering pull last ended for a delay
+
 	backlogMu sync.Mutex
 	idleAt    time.Time // when the link will have carried the bytes read so far
 
 	rates      *hashlru.Map[string, measuredRate] // by the name of a stream
 	renditions *hashlru.Map[string, *Stream]      // likewise
+	folders    *hashlru.Map[string, liveFolder]   // by path
 
 	mu      sync.Mutex // also guards each Stream
 	streams map[*Stream]struct{}
 	sweptAt time.Time
 }
 
-// maxNames bounds the streams whose bit rate is remembered, and the renditions.
+// maxNames bounds the streams whose bit rate is remembered, the renditions and the folders.
 const maxNames = 4096
 
 // New returns a Scheduler for a link of unknown bandwidth.
 func New() *Scheduler {
 	s := &Scheduler{
-		streams: map[*Stream]struct{}{},
-		rates:   hashlru.New[string, measuredRate](maxNames), renditions: hashlru.New[string, *Stream](maxNames),
+		streams: map[*Stream]struct{}{}, folders: hashlru.New[string, liveFolder](maxNames),
+		rates: hashlru.New[string, measuredRate](maxNames), renditions: hashlru.New[string, *Stream](maxNames),
 	}
 	for c := range classes {
 		s.turns[c] = make(chan struct{}, 1)
@@ -136,6 +141,9 @@ func (s *Scheduler) isPaced(c class) bool {
 // count records n bytes that have arrived, of which paid have already been added to the backlog.
 func (s *Scheduler) count(c class, n, paid int) {
 	s.received[c].Add(int64(n))
+	if c == background {
+		s.backgroundAt.Store(time.Now())
+	}
 	if c == viewer && s.capacity() > 0 && time.Now().Before(s.shedUntil.Load()) {
 		n *= behindFactor
 	}

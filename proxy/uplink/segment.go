@@ -69,7 +69,7 @@ func (t *segmentTransfer) advance(n int, isLast bool) {
 			st.observeLag(st.segments.position, now)
 		}
 	case isLast && st.title != "":
-		st.rate.add(float64(t.received), t.duration)
+		st.rate.add(float64(t.received), t.duration, lastVerdictDelay)
 	}
 }
 
@@ -101,7 +101,7 @@ func (s *Scheduler) beginSegment(seg Segment, size int64) (t *segmentTransfer, f
 	st.title, st.ttl = seg.Title, max(streamTTL, 2*seg.Interval)
 	st.markActive(now)
 	if size > 0 && seg.Duration > 0 {
-		st.rate.add(float64(size), seg.Duration)
+		st.rate.add(float64(size), seg.Duration, lastVerdictDelay)
 	}
 	if st.isOnTrial {
 		st.isExcess = s.check(st.rate.perSecond(), st.isJuniorTo) != nil
@@ -122,25 +122,25 @@ func (s *Scheduler) AdmitRequest(req *http.Request) error {
 	if s.capacity() == 0 {
 		return nil
 	}
-	d := DemandOf(req.Context())
-	if d == nil || d.Segment == (Segment{}) {
+	seg := s.segmentOf(req)
+	if seg == (Segment{}) {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	st, _ := s.renditions.Get(d.Segment.Rendition)
+	st, _ := s.renditions.Get(seg.Rendition)
 	switch {
-	case st == nil, !st.isExcess, s.isPlaying(d.Segment.Title):
+	case st == nil, !st.isExcess, s.isPlaying(seg.Title):
 		return nil
 	case st.isClosed:
 		return s.checkKnown(st.Name)
 	case st.rate.duration < firstVerdictDelay/2: // a part with a keyframe is no measure
 		return nil
 	}
-	if d.IsBackground() {
+	if DemandOf(req.Context()).IsBackground() {
 		return s.check(st.rate.perSecond(), st.isJuniorTo)
 	}
-	return st.judge(func(other *Stream) bool { return other.activeAt.After(st.began.Add(other.ttl / 4)) })
+	return st.judge(1, func(other *Stream) bool { return other.activeAt.After(st.began.Add(other.ttl / 4)) })
 }
 
 // isPlaying reports whether a title has an admitted rendition with video. s.mu must be held.

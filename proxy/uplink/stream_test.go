@@ -61,7 +61,7 @@ func (l *testLink) wantRefusal(what string, err error, want bool) {
 func (l *testLink) heldWithin(d time.Duration) (held time.Duration) {
 	for range d / sampleInterval {
 		time.Sleep(sampleInterval)
-		if l.IsBusy() {
+		if l.isHolding() {
 			held += sampleInterval
 		}
 	}
@@ -155,6 +155,7 @@ func TestSlowSourceCostsOthersNothing(t *testing.T) {
 	f := func(name string, maxHeld time.Duration, wantAlert string, speed func(age, lag time.Duration) float64) {
 		simulate(t, 0, func(l *testLink) {
 			lingering := l.linger(4)
+			l.read(Background(), 1<<40, 1)
 			l.pull("/a", 4, speed)
 			if held := l.heldWithin(10 * time.Minute); held > maxHeld || len(lingering.ended) > 0 {
 				l.t.Errorf("%s: held for %v, and ended %d lingering pulls", name, held, len(lingering.ended))
@@ -167,6 +168,12 @@ func TestSlowSourceCostsOthersNothing(t *testing.T) {
 	}
 	f("half speed", 5*time.Second, " 300 s behind", constantSpeed(0.5))
 	f("slightly slow", 5*time.Second, " 30 s behind", constantSpeed(0.95))
+	f("a pause, and then slow", 5*time.Second, " 62 s behind", func(age, _ time.Duration) float64 {
+		if age > sampleInterval && age <= sampleInterval+2*time.Second {
+			return 0
+		}
+		return 0.9
+	})
 	f("a drifting clock", 0, "", constantSpeed(0.995))
 	f("bursts", 0, "", func(age, _ time.Duration) float64 {
 		if age%(6*time.Second) < time.Second {
@@ -208,5 +215,35 @@ func TestRenditionsAreBounded(t *testing.T) {
 		if l.renditions.Len() > maxNames || len(l.streams) > 100 {
 			l.t.Errorf("%d renditions, %d streams", l.renditions.Len(), len(l.streams))
 		}
+	})
+}
+
+// SRS writes one PCR per keyframe, and the first GOPs arrive at once.
+func TestCoarseTimestamps(t *testing.T) {
+	simulate(t, 10e6, func(l *testLink) {
+		st, s := l.NewStream(Config{Name: "/a", CanEnd: true}), Sample{Bytes: 6 * mbit / 5}
+		for i := range 100 {
+			time.Sleep(sampleInterval)
+			s.Arrived = time.Now()
+			if i%10 == 0 {
+				s.Position += max(100*time.Millisecond, time.Duration(min(i/30, 1))*2*time.Second)
+			}
+			l.wantRefusal("6 Mbit/s", st.Observe(s), false)
+		}
+	})
+}
+
+func TestStreamsOfAnotherProcessCount(t *testing.T) {
+	simulate(t, 10e6, func(l *testLink) {
+		old, sibling := &testLink{Scheduler: New(), t: l.t}, l.NewSibling()
+		l.t.Cleanup(old.wg.Wait)
+		old.pull("/a", 7, nil)
+		l.wg.Go(func() {
+			for proxy.Sleep(l.t.Context(), sampleInterval) {
+				sibling.Exchange(old.LiveBytes())
+			}
+		})
+		l.wantRates(map[*meter]float64{l.download(new(Demand)): 2})
+		l.wantRefusal("a new stream", l.pull("/b", 4, nil).AwaitVerdict(l.t.Context()), true)
 	})
 }

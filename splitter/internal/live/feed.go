@@ -70,7 +70,8 @@ type Feed struct {
 	needsQuery  bool // see feedOpenRequest
 
 	uplink      *uplink.Stream
-	uplinkBytes uint64 // of Flow, at the last call of observeUplink
+	uplinkBytes uint64      // of Flow, at the last call of observeUplink
+	inTheWayAt  moment.Time // see IsInTheWay
 	stopPull    context.CancelFunc
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia

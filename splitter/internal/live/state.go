@@ -25,7 +25,7 @@ func ReasonOf(err error) stream.FailureReason {
 		return stream.NotFound
 	case reason == proxy.UnsupportedCodec, errors.Is(err, ErrNoSupportedTrack):
 		return stream.UnsupportedCodec
-	case reason == proxy.Full, reason == proxy.NoBandwidth, reason == proxy.Loop, errors.Is(err, ErrHTTPStatus),
+	case reason == proxy.Full, reason == proxy.Loop, errors.Is(err, ErrHTTPStatus),
 		source != nil && source.IsStreamOnly:
 		return stream.Refused
 	case reason == proxy.OriginBad, reason == proxy.BadMedia, errors.Is(err, ErrNoMedia):

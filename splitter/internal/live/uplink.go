@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -38,14 +39,16 @@ func (f *Feed) awaitVerdict(ctx context.Context) error {
 // observeUplink reports the progress of a pull from an origin, and ends the pull if the link has no room for it.
 func (f *Feed) observeUplink() {
 	received := f.Flow.BytesReceived()
-	s := uplink.Sample{Bytes: int(received - f.uplinkBytes), IsLingering: f.IsLingering() && !f.isAlwaysOn()}
+	s := uplink.Sample{Bytes: int(received - f.uplinkBytes)}
 	f.uplinkBytes = received
 	s.Position, s.Arrived = f.Flow.LiveEdge()
 	if !f.Origin().UsesUplink || s.Arrived.IsZero() {
 		return
 	}
+	s.IsLingering = (f.IsLingering() || f.isQuiet()) && !f.isAlwaysOn()
 	switch err := f.uplink.Observe(s); {
 	case errors.Is(err, uplink.ErrLingering):
+		f.inTheWayAt.Store(time.Now())
 		if hasEnded, _ := f.endIfUnwatched(); hasEnded {
 			f.stopPull()
 		}
@@ -58,3 +61,19 @@ func (f *Feed) observeUplink() {
 func (f *Feed) isAlwaysOn() bool {
 	return f.IsTimeshifted() || slices.Contains(f.reg.origins.Always(), f.Path)
 }
+
+// A PolledOutput is an Output whose viewers leave without notice, and stay subscribed until they time out.
+type PolledOutput interface {
+	Output
+	// QuietViewers returns the number of its viewers if the next request of each is overdue, and otherwise 0.
+	QuietViewers() int
+}
+
+// isQuiet reports whether all viewers have probably left.
+func (f *Feed) isQuiet() bool {
+	out, viewers := findOutput[PolledOutput](f), f.ViewerCount()
+	return out != nil && viewers > 0 && out.QuietViewers() == viewers
+}
+
+// IsInTheWay reports whether other streams wait for the feed's end, so that its viewers should time out early.
+func (f *Feed) IsInTheWay() bool { return time.Since(f.inTheWayAt.Load()) < time.Second }

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"sync"
+	"syscall"
 	"testing"
 	"time"
 
@@ -51,9 +52,9 @@ func (s *branch) seekInChromium() {
 	s.startEdge("-origin", farHTTP)
 	result := regexp.MustCompile(`seek=(-?[\d.]+ms)`)
 	s.compare("direct", farHTTP, func(base string) time.Duration {
-		browser := s.Near.Start(harness.FindProgram(s.b, "chromium-headless-shell", "chromium-headless-shell"),
+		browser := s.Near.Start("timeout", "2m", harness.FindProgram(s.b, "chromium-headless-shell", "chromium-headless-shell"),
 			"--no-sandbox", "--enable-logging=stderr", "--remote-debugging-port=0", base+"/seek.html")
-		defer browser.Kill()
+		defer browser.Signal(syscall.SIGTERM) // timeout forwards it to the process group
 		proxytest.WaitFor(s.b, "the seeks", func() bool { return result.MatchString(browser.Output()) })
 		mean, _ := time.ParseDuration(result.FindStringSubmatch(browser.Output())[1])
 		return mean

@@ -27,6 +27,7 @@ const (
 	blocksRequest      = "blocks"     // the blocks of kicked viewers
 	admissionRequest   = "admission"  // an adminRequest, and its api.Response
 	listsRequest       = "lists"      // the channel lists
+	uplinkRequest      = "uplink"     // see uplink.Sibling.Exchange
 	thumbnailsRequest  = "thumbnails" // the thumbnails of the sources
 	sourceRequest      = "source"     // the target of the source at a path
 	successorRequest   = "successor"  // a successorIntroduction, and the IDs of the streams that the process pulls
@@ -62,6 +63,7 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		blocksRequest:      withResult(n.admission.Blocks),
 		sourceRequest:      withArgument(n.reloader.currentTarget),
 		listsRequest:       withResult(n.lists.Export),
+		uplinkRequest:      withArgument(n.reloader.origins.Uplink().NewSibling().Exchange),
 		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.replaceBans(bans); return }),
 		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
 		admissionRequest: withArgument(func(r adminRequest) *api.Response {

@@ -323,6 +323,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	}
 	parts := service.Start(ctx, n.Admin, n.deferGossip(n.Parts), n.log)
 	go n.api.Run(serving)
+	defer cli.Spawn(serving, n.shareUplink)()
 	defer cli.Spawn(serving, n.store.Run)()
 	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)

@@ -34,6 +34,7 @@ type feedOutput struct {
 
 	replacements   atomic.Uint64 // changes when a failed request is worth repeating
 	isTransferring atomic.Bool   // transfers is not empty
+	target         atomic.Int64  // the target duration at the last sweep
 	hasRetired     atomic.Bool   // retired is not empty
 
 	mu           sync.Mutex
@@ -266,7 +267,12 @@ func (o *feedOutput) sweep(now time.Time) {
 	o.expireRetired(now)
 	o.recent.sweep(now)
 	target := time.Duration(o.continuity().Segment) * time.Second
-	gone, left := o.players.sweep(now.Add(-playerTimeout - 2*target))
+	timeout := playerTimeout + 2*target
+	if o.feed.IsInTheWay() {
+		timeout = time.Second + 2*target
+	}
+	o.target.Store(int64(target))
+	gone, left := o.players.sweep(now.Add(-timeout))
 	for _, p := range gone {
 		o.feed.Unsubscribe(p)
 	}
@@ -275,6 +281,14 @@ func (o *feedOutput) sweep(now time.Time) {
 	} else if now.Sub(o.lastUsed) > o.cfg.Linger {
 		o.stop()
 	}
+}
+
+var _ live.PolledOutput = (*feedOutput)(nil)
+
+// QuietViewers implements live.PolledOutput.
+func (o *feedOutput) QuietViewers() int {
+	target := max(time.Duration(o.target.Load()), time.Second)
+	return o.players.countIfQuiet(time.Now().Add(-target * 11 / 10))
 }
 
 // isInUse reports whether the output has a player or a recorder. o.mu must be held.

@@ -115,6 +115,18 @@ func (s *playerSet) sweep(since time.Time) (gone []*player, left int) {
 	return gone, len(s.players)
 }
 
+// countIfQuiet returns the number of players if none has had a request since the given time, and otherwise 0.
+func (s *playerSet) countIfQuiet(since time.Time) int {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, p := range s.players {
+		if p.pending > 0 || p.lastSeen.After(since) {
+			return 0
+		}
+	}
+	return len(s.players)
+}
+
 // maxPlayers bounds the players of one feed. A client that varies its User-Agent creates one with each request.
 const maxPlayers = 100_000
 
