@@ -152,7 +152,7 @@ func (st *Stream) measure(n int, now time.Time) error {
 	}
 	err := st.advance(bytes, passed, now)
 	st.fits = err == nil
-	if st.isOnTrial && !st.hasVerdict {
+	if st.isOnTrial && st.fits {
 		st.fits = st.scheduler.check(st.rate.perSecond(), st.isJuniorTo) == nil
 	}
 	return err
