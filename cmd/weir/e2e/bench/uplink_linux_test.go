@@ -50,10 +50,12 @@ func (s *branch) compare(peer, peerURL string, measure func(base string) time.Du
 
 func (s *branch) seekInChromium() {
 	s.startEdge("-origin", farHTTP)
+	time.Sleep(4 * time.Second) // Chromium aborts its requests when the new interfaces get their IPv6 addresses
 	result := regexp.MustCompile(`seek=(-?[\d.]+ms)`)
 	s.compare("direct", farHTTP, func(base string) time.Duration {
 		browser := s.Near.Start("timeout", "2m", harness.FindProgram(s.b, "chromium-headless-shell", "chromium-headless-shell"),
-			"--no-sandbox", "--enable-logging=stderr", "--remote-debugging-port=0", base+"/seek.html")
+			"--no-sandbox", "--no-proxy-server", "--enable-logging=stderr", "--remote-debugging-port=0", base+"/seek.html")
+		defer browser.Wait()                  //nolint:errcheck // the signal ends it
 		defer browser.Signal(syscall.SIGTERM) // timeout forwards it to the process group
 		proxytest.WaitFor(s.b, "the seeks", func() bool { return result.MatchString(browser.Output()) })
 		mean, _ := time.ParseDuration(result.FindStringSubmatch(browser.Output())[1])
