@@ -48,10 +48,10 @@ console.log('seek=' + waited / 5 + 'ms');
 func writeSite(b *testing.B) string {
 	dir := b.TempDir()
 	for _, command := range []string{
-		"-f lavfi -i testsrc=s=320x180:r=25,noise=alls=40:allf=t -i " + harness.ClipPath() + " -map 0:v -map 1:a " +
-			"-frames:v 200 -c:v libx264 -preset ultrafast -pix_fmt yuv420p -g 25 -b:v 3.8M -maxrate 3.8M -bufsize 1M " +
-			"-c:a copy clip.ts",
-		"-stream_loop 29 -i clip.ts -c copy -bsf:a aac_adtstoasc movie.mp4",
+		"-f lavfi -i testsrc=s=320x180:r=25,noise=alls=40:allf=t -f lavfi -i sine=r=48000 -t 8 -c:v libx264 " +
+			"-preset ultrafast -pix_fmt yuv420p -g 50 -b:v 3.9M -maxrate 3.9M -bufsize 1M -c:a aac clip.mp4",
+		"-i clip.mp4 -i " + harness.ClipPath() + " -map 0:v -map 1:a -c copy clip.ts",
+		"-stream_loop 29 -i clip.mp4 -c copy movie.mp4",
 		"-i movie.mp4 -an -c copy -hls_playlist_type vod -hls_segment_type fmp4 -hls_fmp4_init_filename v.mp4 v.m3u8",
 		"-i movie.mp4 -vn -c copy -hls_playlist_type vod -hls_segment_type fmp4 -hls_fmp4_init_filename a.mp4 a.m3u8",
 	} {
