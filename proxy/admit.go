@@ -20,7 +20,8 @@ type Admitter interface {
 	// Check applies address lists, rate limits, credentials and the authorization hook to a request, and stores the
 	// results in v. It may block. It does not reserve a viewer slot; Admit does.
 	Check(ctx context.Context, v *Viewer) error
-	// Admit reserves a slot for a viewer that has passed Check. It never blocks.
+	// Admit reserves a slot for a viewer that has passed Check. It blocks only before it refuses an HTTP viewer in a
+	// cluster, for a fraction of a second.
 	Admit(ctx context.Context, v *Viewer) (Ticket, error)
 	// Offend reports that another component has refused a request from the address. Too many such reports may get the
 	// address banned. Offend never blocks.
@@ -106,6 +107,11 @@ type Viewer struct {
 	StreamCheck StreamChecker
 	// Ladder is set by Check if the stream is a ladder or a member of one.
 	Ladder *LadderGroup
+
+	// CanRedirect reports that the request may be redirected to another edge.
+	CanRedirect bool
+	// Site is the Origin header of such a request.
+	Site string
 }
 
 // ForRequest returns a Viewer for another RTSP request of the same client, which must pass Check again. Its errors are

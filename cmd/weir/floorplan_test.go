@@ -16,7 +16,7 @@ const (
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* " +
 		"proxy/hashlru proxy/verdict "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
-		"proxy/declaration proxy/outcome proxy/uplink "
+		"proxy/declaration proxy/outcome proxy/roster proxy/uplink "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "

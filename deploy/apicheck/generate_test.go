@@ -41,7 +41,7 @@ func isInternal(importPath string) bool {
 	switch strings.TrimPrefix(importPath, modulePrefix) {
 	case "proxy/cachecontrol", "proxy/httprule", "proxy/durable",
 		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
-		"proxy/pathrule", "proxy/outcome", "proxy/declaration", "proxy/proxytest/audience",
+		"proxy/pathrule", "proxy/outcome", "proxy/roster", "proxy/declaration", "proxy/proxytest/audience",
 		"proxy/hashlru", "proxy/verdict", "proxy/uplink",
 		"proxy/manifest", "proxy/manifesturi", "proxy/egress", "proxy/s3", "proxy/search", "proxy/optional":
 		return true

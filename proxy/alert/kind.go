@@ -34,7 +34,8 @@ const (
 	SourceDisabled Kind = "source_disabled"
 	StateUnsaved   Kind = "state_unsaved"
 
-	Draining Kind = "draining"
-	Degraded Kind = "degraded"
-	EdgeLost Kind = "edge_lost"
+	Draining    Kind = "draining"
+	Degraded    Kind = "degraded"
+	EdgeLost    Kind = "edge_lost"
+	EdgeDiffers Kind = "edge_differs"
 )

@@ -49,7 +49,7 @@ func (c *Cluster) HandleControl(pattern string, h http.Handler) {
 		return
 	}
 	if c.self.Role == Origin { // an edge does so in PeerListeners
-		c.announceTLS()
+		c.announce(featureTLS)
 	}
 	if c.control == nil {
 		c.control = http.NewServeMux()

@@ -62,6 +62,7 @@ const (
 	featureRetain                        // keeps retained records; see Cluster.Retain
 	featureMediaAddr                     // also accepts TLS at mediaAddr
 	featureConnect                       // serves the streams of proxy.DialRequest.HasConnect
+	featureRoster                        // shares its viewers; see package roster
 )
 
 func (i *Identity) has(f feature) bool { return i.features&f != 0 }

@@ -13,15 +13,15 @@ func (c *Cluster) PeerListeners() (rtsp, http net.Listener) {
 	if len(c.keys()) == 0 {
 		return nil, nil
 	}
-	c.announceTLS()
+	c.announce(featureTLS)
 	return c.listen(alpnRTSP), c.listen(alpnHTTP)
 }
 
-// announceTLS announces that this node accepts TLS connections from other nodes.
-func (c *Cluster) announceTLS() {
+// announce adds a feature to the identity of this node.
+func (c *Cluster) announce(f feature) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.self.features |= featureTLS
+	c.self.features |= f
 	c.self.meta, _ = c.self.encode() // it has been encoded before, and features cannot make that fail
 	c.views.invalidate()
 }

@@ -25,6 +25,7 @@ const (
 	alpnRTSP    = "weir-rtsp"
 	alpnHTTP    = "weir-http"
 	alpnControl = "weir-control"
+	alpnRoster  = "weir-roster"
 )
 
 // handshakeTimeout limits the TLS handshake between edges, and the wait for a connection's first byte. It allows for
