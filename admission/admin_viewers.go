@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -189,6 +188,14 @@ func (g *Gate) StreamViewers(path string) int {
 	return g.slots.streamViewers(path)
 }
 
+// HasGuests reports whether this edge serves a stream to viewers that another edge counts. It is internal to Weir.
+func (g *Gate) HasGuests(path string) bool {
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	usage := g.slots.streams[path]
+	return usage != nil && usage.slots > usage.viewers
+}
+
 // An Audience describes the current viewers of a stream at this edge.
 type Audience struct {
 	Viewers    int
@@ -208,7 +215,7 @@ func (v *viewerSlot) isWatching() bool {
 	if v.download && v.open == 0 {
 		return isStandalone(playlist.Of(v.stream))
 	}
-	return !strings.HasSuffix(v.stream, publisherSuffix)
+	return !v.isPublisher()
 }
 
 // Audiences returns the streams that have viewers.
@@ -246,13 +253,14 @@ func (st *viewerSlotTable) streamStatuses() []streamStatus {
 	return all
 }
 
-// setDrain starts or stops failing the readiness check. New viewers are still admitted while the node drains, because
-// refusing one that reaches it anyway would only cause a playback error.
+// setDrain starts or stops failing the readiness check. New viewers that cannot be redirected are still admitted while
+// the node drains, because refusing them would only cause a playback error.
 func (g *Gate) setDrain(w http.ResponseWriter, r *http.Request) {
 	on := r.Method == http.MethodPut
 	if g.draining.Swap(on) != on {
 		g.log.Info("drain state changed through the admin API", zap.Bool("draining", on))
 	}
+	g.refreshRoom()
 	g.getDrain(w, r)
 }
 

@@ -96,7 +96,7 @@ func insertTop[T any](top []T, c T, order func(a, b T) int) []T {
 func (st *viewerSlotTable) report(counts int) *usageReport {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	g := &usageReport{len(st.slots), max(st.reserved, st.egress), make([]viewerCount, 0, counts), st.demand()}
+	g := &usageReport{st.counted, max(st.reserved, st.egress), make([]viewerCount, 0, counts), st.demand()}
 	if st.limit(countByStream) > 0 {
 		for name, s := range st.streams {
 			g.counts = insertTop(g.counts, viewerCount{countByStream, name, s.viewers}, compareCounts)

@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"maps"
+	"slices"
 	"time"
 
 	"weir/proxy"
@@ -12,7 +13,8 @@ import (
 
 // Each edge gossips its own usage, and every edge adds up the reports of the others. Reports have a single writer, so
 // nothing needs merging, and the report of a dead edge ends with its membership. A report is sent only if some edge
-// has a limit that needs it, and only when it has changed.
+// has a limit that needs it, and only when it has changed. Between edges that have a roster, only the bandwidth
+// counts, since that has the viewers.
 //
 // Limits can be exceeded by the viewers that other edges admit while their reports are in transit. That takes
 // maxStaleness plus up to a second of gossip, about two seconds in total. Changes too small for early publication (see
@@ -90,6 +92,16 @@ func (u *clusterUsage) add(b []byte, boot uint64) {
 	}
 }
 
+// withoutViewers returns a copy of a usage report that has only the bandwidth and the demand.
+func withoutViewers(b []byte) []byte {
+	if len(b) <= reportHeaderLen {
+		return nil
+	}
+	b = slices.Concat(b[:reportHeaderLen], b[len(b)-1:])
+	binary.BigEndian.PutUint32(b[9:], 0)
+	return b
+}
+
 // gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
 func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	t := &usagePublisher{slots: st, peers: peers, boot: boot}
@@ -118,7 +130,14 @@ func (st *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
 		maps.Insert(reports, r.Retained(usageTopic))
 	}
 	others := &clusterUsage{}
-	for _, b := range reports {
+	var enrolled []string
+	if st.roster != nil {
+		enrolled = st.roster.Edges()
+	}
+	for edge, b := range reports {
+		if slices.Contains(enrolled, edge) {
+			b = withoutViewers(b)
+		}
 		others.add(b, boot)
 	}
 	st.mu.Lock()

@@ -11,9 +11,9 @@
 //
 // Other edges of the cluster are not viewers, because their own viewers have been admitted there. Verified peer
 // requests (proxy.Viewer.Peer) are neither checked nor counted, and edge addresses ([Config.Edge]) are exempt from bans
-// and per-client connection limits. Edges gossip their usage, so limits apply to the whole cluster with a delay of two
-// to four seconds. They also gossip their bans: an address that is banned on another edge needs only half as many
-// offenses here.
+// and per-client connection limits. Edges share their viewers through package roster and gossip their bandwidth, so
+// limits apply to the whole cluster. They also gossip their bans: an address that is banned on another edge needs only
+// half as many offenses here.
 //
 // Bandwidth is reserved for each viewer at the declared bitrate of its stream, and later at the measured one. A
 // download takes whatever capacity is free, so its throughput says nothing about its needs and is left out of the

@@ -21,6 +21,7 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/roster"
 )
 
 // Config holds the options and dependencies of a [Gate].
@@ -38,6 +39,7 @@ type Config struct {
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 	Alerts  *alert.Registry // may be nil
+	Roster  *roster.Roster  // nil outside a cluster with keys; internal to Weir
 }
 
 // A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
@@ -61,6 +63,8 @@ type Gate struct {
 	streams     *urlStreamIndex
 	slots       *viewerSlotTable
 	refusals    refusalCounter
+	roster      *roster.Roster // may be nil
+	redirects   redirectTable
 }
 
 var (
@@ -89,6 +93,9 @@ func New(cfg Config) (*Gate, error) {
 	g.connections = newConnLimiter(g.o.connectionLimit(), g.o.ClientConnections, exempt)
 	g.shedder = shed.New(g.o.shedLimits(), g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
+	if cfg.Roster != nil {
+		g.joinRoster(cfg.Roster)
+	}
 	g.registerMetrics(cfg.Metrics)
 	if open := g.o.credentials().Warnings(); len(open) > 0 {
 		g.log.Warn("JWT settings are permissive", zap.Strings("open", open))
@@ -120,6 +127,7 @@ func (g *Gate) Run(ctx context.Context) error {
 		wg.Go(func() { g.restartOnPanic(ctx, func() { g.slots.gossip(ctx, g.peers, boot) }) })
 		wg.Go(func() { g.restartOnPanic(ctx, func() { g.bans.gossip(ctx, g.peers, boot) }) })
 	}
+	g.refreshRoom()
 	tick, recheck := time.NewTicker(sampleInterval), time.NewTicker(recheckInterval)
 	defer tick.Stop()
 	defer recheck.Stop()
@@ -191,7 +199,10 @@ func (g *Gate) Accept(a netip.Addr) (leave func(), err error) {
 
 // Check implements proxy.Admitter.
 func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
-	now := time.Now()
+	now, isRedirected := time.Now(), roster.IsRedirected(v)
+	if isRedirected {
+		consumeMark(v) // before the auth hook gets the query
+	}
 	err := g.check(ctx, v, now)
 	if errors.Is(err, credentials.ErrBad) {
 		g.bans.recordOffense(v.Addr.Addr(), proxy.Unauthorized, now)
@@ -199,6 +210,13 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	if err != nil && v.Publish { // for all logs: the last element may be a misplaced stream key
 		v.Path = path.Join(path.Dir(v.Path), "…")
 		g.logRefusedPublisher(v, err)
+	}
+	if isRedirected {
+		consumeMark(v) // the check of credentials replaces v.Taken
+	}
+	isDescribe := v.Protocol == "rtsp" && v.Method == "DESCRIBE" && !v.Peer
+	if err == nil && isDescribe && g.roster.IsRedirecting() {
+		return g.redirectRTSP(v)
 	}
 	return g.logRefusal(v, err)
 }
@@ -290,7 +308,13 @@ func requestPath(v *proxy.Viewer) string {
 
 // Admit implements proxy.Admitter.
 func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions || v.Route.Exists && v.Route.IsPage() {
+	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions {
+		return slotlessTicket{}, nil
+	}
+	if v.Route.Exists && v.Route.IsPage() { // its WebSocket could not follow a redirect
+		if err := g.redirectHTTP(v, new(g.identify(v))); err != nil {
+			return nil, err
+		}
 		return slotlessTicket{}, nil
 	}
 	t, err := g.takeSlot(ctx, v)
@@ -312,21 +336,57 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	if p != nil && !estimated {
 		return p.ticket(req), nil
 	}
-	if v.Protocol == "http" {
-		id.rate = withOverhead(g.streams.rate(id.stream, v.Path))
-	}
 	if p != nil {
-		g.slots.correctEstimate(p, id.rate)
+		g.slots.correctEstimate(p, g.declaredRate(v, &id))
 		return p.ticket(req), nil
 	}
-	p, err := g.slots.admit(&id, req, now)
-	switch {
-	case err != nil && proxy.IsTrialAdmit(ctx):
+	p, err := g.admitOrRedirect(ctx, v, req)
+	if err != nil {
 		return nil, err
-	case err != nil:
-		return nil, g.logRefusal(v, err)
 	}
 	return p.ticket(req), nil
+}
+
+// declaredRate returns the bitrate that a playlist declares for the request of an HTTP viewer, or 0.
+func (g *Gate) declaredRate(v *proxy.Viewer, id *viewerIdentity) proxy.BitRate {
+	if v.Protocol != "http" {
+		return 0
+	}
+	return withOverhead(g.streams.rate(id.stream, v.Path))
+}
+
+// admitOrRedirect returns a slot for a viewer that has none to reuse, or else a redirect or a refusal.
+func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admittedViewer) (*viewerSlot, error) {
+	id := g.identify(v)
+	admit := func() (*viewerSlot, error) {
+		id.rate = g.declaredRate(v, &id)
+		return g.slots.admit(&id, req, time.Now())
+	}
+	if proxy.IsTrialAdmit(ctx) {
+		if g.roster.IsRedirecting() && g.needsOtherEdge(&id) {
+			return nil, errWouldRedirect
+		}
+		return admit()
+	}
+	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
+	isContinuous := v.Route.Exists && v.Route.Kind == proxy.RouteContinuous
+	if isContinuous || !kindOf(v, v.Path).IsStreamResource() {
+		if err := g.redirectHTTP(v, &id); err != nil {
+			return nil, err
+		}
+	}
+	p, err := admit()
+	if err != nil && g.awaitClaim(ctx, v) {
+		id = g.identify(v) // the claim may have come with the folders of its stream
+		p, err = admit()
+	}
+	if err == nil {
+		return p, nil
+	}
+	if redirect := g.redirectHTTP(v, &id); redirect != nil {
+		return nil, redirect
+	}
+	return nil, g.logRefusal(v, err)
 }
 
 // checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that is within the viewer

@@ -5,7 +5,6 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"weir/admission/credentials"
@@ -56,7 +55,7 @@ type viewerFilter struct {
 }
 
 func (f *viewerFilter) matches(p *viewerSlot) bool {
-	if f.omitsPublishers && strings.HasSuffix(p.stream, publisherSuffix) {
+	if f.omitsPublishers && p.isPublisher() {
 		return false
 	}
 	if f.tokenID != "" && f.tokenID != p.token.id {
@@ -70,7 +69,7 @@ func (f *viewerFilter) matches(p *viewerSlot) bool {
 // list returns up to limit viewers that match w, newest first, the number of matches, and whether more follow.
 func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int, more bool) {
 	st.mu.Lock()
-	all := slices.Clone(st.slots)
+	all := slices.DeleteFunc(slices.Clone(st.slots), func(p *viewerSlot) bool { return !p.isCounted })
 	if w.isConnected {
 		all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return p.key != (httpSlotKey{}) && p.open == 0 })
 	}

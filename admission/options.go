@@ -74,6 +74,8 @@ type Options struct {
 	// Pace limits the bitrate of each file download after its first Burst bytes. Live streams and segments are exempt.
 	Pace  proxy.BitRate
 	Burst proxy.Bytes // default 8MiB
+	// PerEdge limits the viewers that count at this edge, whatever Cluster is.
+	PerEdge int
 
 	certificates bool           // copied from Config.Certificates
 	trusted      []netip.Prefix // copied from Config.Trusted
@@ -94,6 +96,9 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 	fs.IntVar(&o.PerClient, "admission.per-client", 0,
 		"maximum concurrent viewers per client address (per /64 for IPv6). Clients behind one NAT share the limit; 0 "+
 			"means none")
+	fs.IntVar(&o.PerEdge, "admission.per-edge", 0,
+		"maximum concurrent viewers at this edge, beside the limits of its cluster; see -cluster.redirect. 0 means no "+
+			"limit")
 	fs.IntVar(&o.PerStream, "admission.per-stream", 0, "maximum concurrent viewers per stream. 0 means no limit")
 	fs.IntVar(&o.PerSubject, "admission.per-subject", 0,
 		"maximum concurrent viewers per user name or token subject. 0 means no limit")
@@ -113,8 +118,7 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 		"how long an HLS, DASH or download client keeps its viewer slot after its last request. It should span at "+
 			"least two segments")
 	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
-		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans. Viewers on other edges are"+
-			" counted after two to four seconds")
+		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans.")
 	fs.Var(&o.Pace, "admission.pace",
 		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
 			"exempt. 0 means no limit")
@@ -202,7 +206,7 @@ func (o *Options) Validate() error {
 	}{
 		{"max-viewers", o.Viewers}, {"per-client", o.PerClient}, {"per-stream", o.PerStream},
 		{"per-user", o.PerSubject}, {"connections", o.Connections}, {"client-connections", o.ClientConnections},
-		{"ban", o.Ban},
+		{"ban", o.Ban}, {"per-edge", o.PerEdge},
 	} {
 		bad(n.n < 0, "-admission.%s %d: must not be negative", n.flag, n.n)
 	}

@@ -25,7 +25,8 @@ const maxUserAgent = 160
 
 // An admittedViewer holds what is needed to list an admitted viewer, to recheck it and to disconnect it.
 type admittedViewer struct {
-	addr        netip.Addr  // the full address; viewerIdentity.client may be a /64
+	addr        netip.Addr // the full address; viewerIdentity.client may be a /64
+	port        uint16
 	altAddr     *netip.Addr // from proxy.Viewer.Otherwise
 	protocol    string
 	userAgent   string        // at most maxUserAgent bytes
@@ -39,6 +40,7 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
 		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)], protocol: v.Protocol, tokenID: tokenID(v),
+		port: v.Addr.Port(),
 	}
 }
 

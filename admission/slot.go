@@ -3,11 +3,13 @@ package admission
 import (
 	"net/netip"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/optional"
+	"weir/proxy/roster"
 	"weir/proxy/stream"
 )
 
@@ -25,6 +27,9 @@ type viewerSlot struct {
 
 	// table.mu guards the fields below.
 	released   bool
+	isCounted  bool          // false for a guest, which another edge counts
+	hasMoved   bool          // another edge had admitted the viewer
+	enrolled   roster.Viewer // zero without a roster
 	total      int64         // bytes sent up to the last sample
 	egress     proxy.BitRate // moving average; reserved is a peak
 	reserved   proxy.BitRate
@@ -70,6 +75,8 @@ func (id *viewerIdentity) streams() []string {
 
 // publisherSuffix follows the path in the stream of a publisher's slot.
 const publisherSuffix = "/(publisher)"
+
+func (id *viewerIdentity) isPublisher() bool { return strings.HasSuffix(id.stream, publisherSuffix) }
 
 // An httpSlotKey identifies an HTTP viewer of a stream by both address and user, since many viewers may share either
 // one.

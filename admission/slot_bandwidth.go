@@ -17,8 +17,13 @@ func (st *viewerSlotTable) sample(now time.Time) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	st.expireIdle(now)
+	st.expireDescribed(now)
+	st.onChange()
 	var bytes, downloaded int64
 	for _, p := range st.slots {
+		if p.open > 0 {
+			st.claim(p)
+		}
 		n := p.sent.Swap(0)
 		p.total += n
 		samples := 1 + int(now.Sub(p.since).Abs()/sampleInterval)
@@ -82,7 +87,7 @@ func (st *viewerSlotTable) promote(p *viewerSlot, id *viewerIdentity) error {
 		return nil
 	}
 	rate := st.requestRate(id)
-	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil {
+	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil && !p.hasMoved {
 		return err
 	}
 	p.download, p.rate, p.meter = false, id.rate, bitrateMeter{}

@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/roster"
 )
 
 // maxHTTPSlots bounds the number of HTTP viewer slots regardless of the configured limits. They take 60 MB, or 240 MB
@@ -21,6 +22,8 @@ type viewerSlotTable struct {
 	o        *Options
 	checkNew func(netip.Addr) error // final check of a new viewer that fits the limits; may be nil
 	changes  chan struct{}          // signals that usage has changed; capacity 1; nil if usage is not gossiped
+	onChange func()                 // called with mu held when the room may have changed
+	roster   *roster.Roster         // nil unless limits apply to a cluster with keys
 
 	mu              sync.Mutex
 	slots           []*viewerSlot // unordered
@@ -31,23 +34,30 @@ type viewerSlotTable struct {
 	subjects        map[string]int
 	http            map[httpSlotKey]*viewerSlot
 	idle            viewerSlot    // sentinel of the circular list of idle HTTP slots
-	reserved        proxy.BitRate // sum of viewerSlot.reserved
+	reserved        proxy.BitRate // sum of viewerSlot.reserved, without guests
 	egress          proxy.BitRate // measured total, without downloads
 	downloadEgress  proxy.BitRate
 	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
 	remote          *clusterUsage // usage reported by other edges
+
+	counted, publishers int                                       // the slots that are not guests, and the publishers among them
+	byRosterID          map[roster.ID]*viewerSlot                 // the HTTP slots, if there is a roster
+	described           *simplelru.LRU[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 }
 
 // A streamUsage is the viewer count and bitrate of one stream.
 type streamUsage struct {
-	viewers int
+	slots   int
+	viewers int           // the slots that are not guests
 	rate    proxy.BitRate // measured bitrate per viewer; 0 until the first measurement
 }
 
 func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 	l := &viewerSlotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
 		streams:  map[string]*streamUsage{},
-		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{}}
+		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
+		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}}
+	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
 	if o.Cluster == "sum" {
@@ -85,7 +95,9 @@ func (st *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
 
 // reserve sets the bandwidth reserved for a slot. st.mu must be held.
 func (st *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
-	st.reserved += rate - p.reserved
+	if p.isCounted {
+		st.reserved += rate - p.reserved
+	}
 	p.reserved, p.estimated = rate, false
 }
 
@@ -105,28 +117,41 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 		}
 	}
 	st.expireIdle(now)
+	st.described.Remove(netip.AddrPortFrom(req.addr, req.port))
 	if err := st.checkKicked(id, now); err != nil {
 		return nil, err
 	}
-	if err := st.checkLimits(id); err != nil {
-		return nil, err
+	if !st.isInRoster(id.key) { // no limit applies to a viewer that comes from another edge
+		if err := st.checkNewViewer(id); err != nil {
+			return nil, err
+		}
 	}
 	if isHTTP && len(st.http) >= maxHTTPSlots && !st.evictOldest() {
 		return nil, refuseAtLimit(proxy.Full, "HTTP viewer table is full")
 	}
-	if st.checkNew != nil {
-		if err := st.checkNew(id.client); err != nil {
-			return nil, err
-		}
-	}
 	return st.add(*id, req, now), nil
 }
 
-// hasSlot reports whether an HTTP viewer holds a slot.
+// checkNewViewer applies all limits. st.mu must be held.
+func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
+	if err := st.checkLimits(id); err != nil {
+		return err
+	}
+	perEdge := int(st.o.Classes.share(id.class, int64(st.o.PerEdge)))
+	if !id.isPublisher() && isAtLimit(st.counted-st.publishers, perEdge) {
+		return refuseAtLimit(proxy.Full, "this edge's viewer limit reached (-admission.per-edge)")
+	}
+	if st.checkNew == nil {
+		return nil
+	}
+	return st.checkNew(id.client)
+}
+
+// hasSlot reports whether an HTTP viewer holds a slot at any edge.
 func (st *viewerSlotTable) hasSlot(k httpSlotKey) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.http[k] != nil
+	return st.http[k] != nil || st.isInRoster(k)
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
@@ -137,21 +162,21 @@ func (st *viewerSlotTable) isPlaying(k httpSlotKey) bool {
 	return p != nil && !p.download
 }
 
-// hasClient reports whether a client holds any slot.
+// hasClient reports whether a client holds any slot, or is an HTTP viewer at another edge.
 func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.clients[client] > 0
+	return st.clients[client] > 0 || st.isClientInRoster(client)
 }
 
 // checkLimits returns a refusal if a new viewer would exceed a limit. The per-client and per-user limits come first,
 // because the viewer can do something about those. st.mu must be held.
 func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
-	o, a := st.o, st.remote
-	subject := st.subjects[id.subject] + a.count(countBySubject, id.subject)
+	o := st.o
+	subject := st.clusterCount(countBySubject, id.subject)
 	viewers := 0
 	for _, path := range id.streams() {
-		viewers += st.streamViewers(path) + a.count(countByStream, path)
+		viewers += st.clusterCount(countByStream, path)
 	}
 	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
 	switch {
@@ -161,7 +186,7 @@ func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
 	case isAtLimit(viewers, share(o.PerStream)):
 		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
-	case isAtLimit(len(st.slots)+a.viewers, share(o.Viewers)):
+	case isAtLimit(st.clusterViewers(), share(o.Viewers)):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	if id.key == (httpSlotKey{}) {
@@ -226,15 +251,11 @@ func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.T
 		p.reserved = st.requestRate(&id)
 	}
 	st.slots = append(st.slots, p)
-	st.reserved += p.reserved
 	st.clients[p.client]++
 	if st.streams[p.stream] == nil {
 		st.streams[p.stream] = &streamUsage{}
 	}
-	st.streams[p.stream].viewers++
-	if p.subject != "" {
-		st.subjects[p.subject]++
-	}
+	st.streams[p.stream].slots++
 	if p.key != (httpSlotKey{}) {
 		p.served = nil // an HTTP slot tracks this per request, in requestTicket
 		p.key.stream = p.stream
@@ -246,8 +267,35 @@ func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.T
 	if p.max > 0 && (st.minSubjectLimit == 0 || p.max < st.minSubjectLimit) {
 		st.minSubjectLimit = p.max
 	}
-	st.notify()
+	if st.roster != nil {
+		st.enroll(p)
+	}
+	st.claim(p)
 	return p
+}
+
+// setCounted adds a slot to this edge's usage, or takes it out. st.mu must be held.
+func (st *viewerSlotTable) setCounted(p *viewerSlot, isCounted bool) {
+	if p.isCounted == isCounted {
+		return
+	}
+	p.isCounted = isCounted
+	n := -1
+	if isCounted {
+		n = 1
+	}
+	st.counted += n
+	st.reserved += proxy.BitRate(n) * p.reserved
+	st.streams[p.stream].viewers += n
+	if p.isPublisher() {
+		st.publishers += n
+	}
+	st.subjects[p.subject] += n
+	if p.subject == "" || st.subjects[p.subject] == 0 {
+		delete(st.subjects, p.subject)
+	}
+	st.onChange()
+	st.notify()
 }
 
 // notify signals the usage publisher that counts have changed. It never blocks.
@@ -270,23 +318,22 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 	st.slots[p.index], last.index = last, p.index
 	st.slots[len(st.slots)-1] = nil
 	st.slots = st.slots[:len(st.slots)-1]
-	st.reserved -= p.reserved
+	st.setCounted(p, false)
+	if st.roster != nil {
+		st.roster.Release(p.enrolled.ID, p.succeeded || !p.hasMoved) // an error here does not end playback elsewhere
+		delete(st.byRosterID, p.enrolled.ID)
+	}
 	if st.clients[p.client]--; st.clients[p.client] == 0 {
 		delete(st.clients, p.client)
 	}
-	if st.streams[p.stream].viewers--; st.streams[p.stream].viewers == 0 {
+	st.streams[p.stream].slots--
+	if st.streams[p.stream].slots == 0 {
 		delete(st.streams, p.stream)
-	}
-	if p.subject != "" {
-		if st.subjects[p.subject]--; st.subjects[p.subject] == 0 {
-			delete(st.subjects, p.subject)
-		}
 	}
 	if p.key != (httpSlotKey{}) {
 		delete(st.http, p.key)
 		p.unlink()
 	}
-	st.notify()
 }
 
 // declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
@@ -299,7 +346,7 @@ func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 	if p.released || p.meter.n > 0 { // a measurement takes precedence
 		return nil
 	}
-	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil {
+	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil && !p.hasMoved {
 		return err
 	}
 	st.reserve(p, rate)
@@ -316,6 +363,7 @@ func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 
 // beginRequest counts an open request on an HTTP slot.
 func (st *viewerSlotTable) beginRequest(p *viewerSlot) {
+	st.claim(p)
 	if p.open++; p.open > 1 {
 		return
 	}

@@ -3,7 +3,6 @@ package admission
 import (
 	"errors"
 	"maps"
-	"strings"
 	"sync"
 	"time"
 
@@ -53,9 +52,11 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 			return f(g.slots)
 		})
 	}
-	reg.MustRegister(g.refusals.metric,
-		gauge("weir_admission_viewers", "Current number of admitted viewers.", func(l *viewerSlotTable) float64 {
-			return float64(len(l.slots))
+	g.redirects.total = prometheus.NewCounter(prometheus.CounterOpts{
+		Name: "weir_admission_redirected_total", Help: "Requests that were redirected to another edge."})
+	reg.MustRegister(g.refusals.metric, g.redirects.total,
+		gauge("weir_admission_viewers", "Admitted viewers that count at this edge.", func(l *viewerSlotTable) float64 {
+			return float64(l.counted)
 		}),
 		gauge("weir_admission_needed_bits_per_second", "Bandwidth reserved for admitted viewers.",
 			func(l *viewerSlotTable) float64 { return float64(l.reserved) }),
@@ -83,6 +84,7 @@ type gateStatus struct {
 	Tables      map[string]tableSizeStatus `json:"tables"`
 	Pressure    any                        `json:"pressure"`
 	Others      *clusterStatus             `json:"other_edges,omitempty"`
+	Guests      int                        `json:"guests,omitempty"` // served here, but counted at another edge
 }
 
 // A tableSizeStatus is the current and maximum size of a table that clients can grow.
@@ -106,7 +108,7 @@ func (g *Gate) Status() any {
 	watched, s.Banned = g.bans.len()
 	folders, variants := g.streams.size()
 	s.Tables = map[string]tableSizeStatus{
-		"viewers over http":    {s.HTTP, maxHTTPSlots},
+		"viewers over http":    {s.HTTP + s.Guests, maxHTTPSlots},
 		"addresses for a ban":  {watched, maxBans},
 		"addresses banned":     {s.Banned, maxBans},
 		"banned elsewhere":     {g.bans.remoteLen(time.Now()), maxRemoteBans},
@@ -128,22 +130,21 @@ func (g *Gate) Status() any {
 func (st *viewerSlotTable) status() gateStatus {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	s := gateStatus{Viewers: len(st.slots), HTTP: len(st.http), RTSP: len(st.slots) - len(st.http),
+	guests := len(st.slots) - st.counted
+	s := gateStatus{Viewers: st.counted, HTTP: len(st.http) - guests, RTSP: len(st.slots) - len(st.http),
+		Publishers: st.publishers, Guests: guests,
 		Clients: len(st.clients), Streams: len(st.streams), Subjects: len(st.subjects),
 		Needed: st.reserved, Sent: st.egress, Downloads: st.downloadEgress}
-	for name, usage := range st.streams {
-		if strings.HasSuffix(name, publisherSuffix) {
-			s.Publishers += usage.viewers
-		}
-	}
 	if len(st.o.Classes) > 0 {
 		s.Classes = map[string]int{}
 		for _, p := range st.slots {
-			s.Classes[st.o.Classes.nameOf(p.class)]++
+			if p.isCounted {
+				s.Classes[st.o.Classes.nameOf(p.class)]++
+			}
 		}
 	}
 	if a := st.remote; a.edges > 0 {
-		s.Others = &clusterStatus{a.edges, a.viewers, a.need}
+		s.Others = &clusterStatus{a.edges, st.clusterViewers() - st.counted, a.need}
 	}
 	return s
 }

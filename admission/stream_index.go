@@ -12,6 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/declaration"
 	"weir/proxy/playlist"
+	"weir/proxy/roster"
 )
 
 const (
@@ -37,6 +38,7 @@ type urlStreamIndex struct {
 	declared *declaration.Index
 	seed     maphash.Seed
 	recent   [1024]atomic.Uint64 // see isRepeated
+	roster   *roster.Roster      // gets each new subfolder; may be nil
 
 	mu       sync.Mutex
 	folders  *simplelru.LRU[string, streamFolder]
@@ -132,6 +134,9 @@ func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 	defer s.mu.Unlock()
 	own, _ := s.variants.Get(path) // path may itself be a variant playlist
 	for folder, rate := range l.folders {
+		if s.roster != nil && s.isNew(folder, l.folder) {
+			s.roster.AnnounceFolder(roster.Folder{Path: folder, Stream: l.folder})
+		}
 		s.put(folder, streamFolder{l.folder, cmp.Or(rate, own), path})
 	}
 	for variant, rate := range l.variants {
@@ -146,15 +151,45 @@ func (s *urlStreamIndex) addPlaylist(path string, text []byte) {
 // and then the playlist with the highest bitrate. The assignment therefore does not change with every playlist reload.
 // s.mu must be held.
 func (s *urlStreamIndex) put(folder string, p streamFolder) {
-	old, ok := s.folders.Get(folder)
+	old, _ := s.folders.Get(folder)
 	switch {
-	case !ok || len(p.stream) < len(old.stream):
+	case s.isNew(folder, p.stream):
 	case len(p.stream) > len(old.stream):
 		return
+	case old.playlist == "": // from another edge
 	case p.rate == 0 || p.rate < old.rate && p.playlist != old.playlist:
 		return
 	}
 	s.folders.Add(folder, p)
+}
+
+// isNew reports whether put would move a folder to stream. s.mu must be held.
+func (s *urlStreamIndex) isNew(folder, stream string) bool {
+	old, ok := s.folders.Peek(folder)
+	return !ok || len(stream) < len(old.stream)
+}
+
+// addSubfolder adds a folder that another edge has found, and reports whether it is new.
+func (s *urlStreamIndex) addSubfolder(f roster.Folder) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if len(f.Stream) >= len(f.Path) || !s.isNew(f.Path, f.Stream) { // the former could make folderStream loop
+		return false
+	}
+	s.put(f.Path, streamFolder{stream: f.Stream})
+	return true
+}
+
+// subfolders returns the folders that belong to the stream of another, the least recently used first.
+func (s *urlStreamIndex) subfolders() (all []roster.Folder) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, folder := range s.folders.Keys() {
+		if p, _ := s.folders.Peek(folder); p.stream != folder {
+			all = append(all, roster.Folder{Path: folder, Stream: p.stream})
+		}
+	}
+	return all
 }
 
 // size returns the number of indexed folders and variants.

@@ -11,6 +11,11 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 	t, err := g.Admit(r.Context(), ViewerFrom(r.Context()))
 	if err != nil {
 		refused = Refused(err)
+		// A browser follows only a redirect that passes its CORS check. Scripts cannot read it, so any site may.
+		if site := r.Header.Get("Origin"); site != "" && refused.Reason == Redirected {
+			w.Header().Set("Access-Control-Allow-Origin", site)
+			w.Header().Set("Access-Control-Allow-Credentials", "true")
+		}
 		refused.WriteHTTP(w)
 		return nil, refused
 	}

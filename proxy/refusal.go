@@ -60,6 +60,7 @@ const (
 	BadMedia         Reason = "bad-media"         // media arrives, but cannot be parsed
 	UnsupportedCodec Reason = "unsupported-codec" // the output can carry no track of the stream
 	AlreadyPublished Reason = "already-published" // another publisher delivers this path in the same role
+	Redirected       Reason = "redirected"        // another edge has room for the viewer
 )
 
 // statusByReason maps each Reason to its RTSP and HTTP status. ffmpeg and other players show the reason phrase to their
@@ -88,6 +89,8 @@ var statusByReason = map[Reason]struct {
 		"The stream's bit rate would exceed -admission.bandwidth or -origin.bandwidth."},
 	Draining: {503, 503, "Shutting Down",
 		"This node is draining. The viewer should connect to another one."},
+	Redirected: {302, 302, "Moved Temporarily",
+		"This edge is full, overloaded or draining, and Location names one with room. See -cluster.redirect."},
 	NoOrigin: {404, 404, "No Origin For This Path",
 		"No origin or source is configured for this path. A multicast group must be in -udpxy."},
 	OriginDown: {503, 503, "Origin Down",
@@ -153,6 +156,7 @@ type Refusal struct {
 	Challenges []string      // WWW-Authenticate values (RFC 9110 §11.6.1), for Unauthorized
 	Err        error         // the cause, for logs only; may be nil
 	Detail     string        // shown to viewers after the phrase, so it must reveal nothing of the origin
+	Location   string        // for Redirected; it may hold a token, so never log it
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -215,6 +219,9 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 	if r.RetryAfter > 0 {
 		res.Header.Add("Retry-After", formatSeconds(r.RetryAfter))
 	}
+	if r.Location != "" {
+		res.Header.Add("Location", r.Location)
+	}
 	for _, c := range r.Challenges {
 		res.Header.Add("WWW-Authenticate", c)
 	}
@@ -234,6 +241,10 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	code, phrase := r.HTTP()
 	if r.RetryAfter > 0 {
 		w.Header().Set("Retry-After", formatSeconds(r.RetryAfter))
+	}
+	if r.Location != "" {
+		w.Header().Set("Location", r.Location)
+		w.Header().Set("Cache-Control", "private, no-store")
 	}
 	for _, c := range r.Challenges {
 		w.Header().Add("WWW-Authenticate", c)

@@ -17,6 +17,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/httprule"
 	"weir/proxy/outcome"
+	"weir/proxy/roster"
 	"weir/proxy/tcp"
 )
 
@@ -315,6 +316,9 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 // findHit returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
 func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastResponse {
 	if needsSlashGuard(r.Viewer, r.Viewer.Target) { // upstreamPath changes the path
+		return nil
+	}
+	if r.Origin == httprule.OpaqueSite && roster.IsRedirected(r.Viewer) { // see prepareRedirect
 		return nil
 	}
 	r.Query = r.Viewer.Query // without the credentials

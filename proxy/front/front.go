@@ -44,6 +44,7 @@ import (
 	"weir/proxy/httprule"
 	"weir/proxy/inherit"
 	"weir/proxy/outcome"
+	"weir/proxy/roster"
 	"weir/proxy/rtsp"
 )
 
@@ -70,6 +71,9 @@ type Config struct {
 
 	// CanPublish reports that Handler accepts RTSP publishers. Their first request has Viewer.Publish set.
 	CanPublish bool
+
+	// Roster is nil outside a cluster with keys. It is internal to Weir.
+	Roster *roster.Roster
 }
 
 // A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].

@@ -131,6 +131,7 @@ func (f *Front) admitHTTP(r *http.Request) (path string, rules httprule.Editor, 
 		return path, rules, errReadOnly
 	}
 	rules.Viewer, err = f.checkHTTP(r, viewerPath)
+	f.prepareRedirect(r, &rules)
 	return path, rules, err
 }
 

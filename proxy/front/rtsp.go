@@ -152,6 +152,7 @@ func (f *Front) checkRTSP(ctx context.Context, c *conn, req *wire.Request) (*pro
 		return v, err
 	}
 	v.Publish = f.cfg.CanPublish && req.Method == "ANNOUNCE"
+	v.CanRedirect = req.Method == "DESCRIBE" && f.canRedirect(v)
 	return v, f.cfg.Gate.Check(ctx, v)
 }
 

@@ -17,7 +17,12 @@ type Editor struct {
 	Rules  Chain
 	Site   string        // the request's Origin header
 	Viewer *proxy.Viewer // after admission control; nil for a request that is refused before
+
+	IsOpaque bool // the browser has sent OpaqueSite in place of Site, and expects that in the response
 }
+
+// OpaqueSite is the Origin header of a request that has been redirected from one foreign site to another.
+const OpaqueSite = "null"
 
 const (
 	allowOrigin      = "Access-Control-Allow-Origin"
@@ -32,6 +37,9 @@ const maxErrorTTL = time.Second
 // Rules can change how long caches downstream keep a response, but not for whom: one that may be personal stays
 // private, and a refusal is never stored.
 func (e Editor) Edit(status int, h http.Header) {
+	if e.IsOpaque {
+		defer e.allowOpaqueSite(h)
+	}
 	if !e.editsCaching() {
 		e.edit(h)
 		return
@@ -49,6 +57,14 @@ func (e Editor) Edit(status int, h http.Header) {
 		h["Cache-Control"] = []string{"no-store"}
 	case status >= http.StatusBadRequest:
 		cachecontrol.Limit(h, maxErrorTTL)
+	}
+}
+
+// allowOpaqueSite turns a permission for Site into one for OpaqueSite, which no shared cache may pass on.
+func (e Editor) allowOpaqueSite(h http.Header) {
+	if h.Get(allowOrigin) == e.Site {
+		h.Set(allowOrigin, OpaqueSite)
+		cachecontrol.MarkPrivate(h)
 	}
 }
 

@@ -116,7 +116,7 @@ func (r *Record) resultOfReason() Result {
 		}
 	}
 	switch r.Reason {
-	case "":
+	case "", proxy.Redirected:
 		return Served
 	case Closed, OriginClosed, SlowClient:
 		return Canceled

@@ -85,7 +85,7 @@ func isUnknownStream(err error) bool {
 // refusal, and returns nil.
 func (s *Router) Admit(w http.ResponseWriter, r *http.Request) proxy.Ticket {
 	ticket, refused := proxy.AdmitHTTP(s.cfg.Gate, w, r)
-	if refused != nil {
+	if refused != nil && refused.Reason != proxy.Redirected {
 		s.cfg.Feeds.Metrics.CountRefused(refused.Reason)
 	}
 	return ticket

@@ -30,6 +30,7 @@ import (
 	"weir/proxy/cluster"
 	"weir/proxy/outcome"
 	"weir/proxy/problem"
+	"weir/proxy/roster"
 	"weir/proxy/stream"
 	"weir/splitter"
 )
@@ -49,6 +50,7 @@ type Config struct {
 	Balancer  *passthrough.Balancer
 	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
 	Bans      BanStore         // nil if Cluster is
+	Roster    *roster.Roster   // likewise
 	Sources   SourceStore
 	Pushes    PushStore
 	VOD       *splitter.VODLibrary

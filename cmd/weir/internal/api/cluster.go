@@ -17,6 +17,7 @@ type Cluster struct {
 	Nodes   []ClusterNode `json:"nodes"`
 
 	SharesSources bool `json:"shares_sources"` // sources are stored in the cluster, and need no -source-file
+	Viewers       int  `json:"viewers"`        // of the edges that have responded
 }
 
 // A ClusterNode is an edge or an agent.
@@ -31,6 +32,7 @@ type ClusterNode struct {
 	Services []string      `json:"services,omitempty"`
 	Load     *LoadSample   `json:"load,omitempty"` // nil unless it is an edge that has responded
 	Pulls    []ClusterPull `json:"pulls,omitempty"`
+	Redirect []string      `json:"redirect,omitempty"` // where other edges send it viewers
 }
 
 // A ClusterPull is a live stream that an edge pulls.
@@ -45,7 +47,14 @@ const maxListedPulls = 1000
 
 // ownLoad returns this edge's load and pulls. If there are too many pulls, it prefers those from origins.
 func (s *Server) ownLoad(*http.Request) (ClusterNode, error) {
-	return ClusterNode{Load: s.samples.latest(), Pulls: listPulls(s.liveStreams())}, nil
+	n := ClusterNode{Load: s.samples.latest(), Pulls: listPulls(s.liveStreams())}
+	if n.Load != nil { // viewers move between edges, so samples of different times do not add up
+		n.Load.Viewers, _ = s.audience()
+	}
+	if s.cfg.Roster != nil {
+		n.Redirect = s.cfg.Roster.URLs()
+	}
+	return n, nil
 }
 
 func listPulls(live []stream.ActiveStream) []ClusterPull {
@@ -76,7 +85,12 @@ func (s *Server) cluster(r *http.Request) (c Cluster, err error) {
 	loads[c.Name], _ = s.ownLoad(r)
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		n.Load, n.Pulls = loads[n.Name].Load, loads[n.Name].Pulls
+		n.Load, n.Pulls, n.Redirect = loads[n.Name].Load, loads[n.Name].Pulls, loads[n.Name].Redirect
+	}
+	for _, n := range loads {
+		if n.Load != nil {
+			c.Viewers += n.Load.Viewers
+		}
 	}
 	return c, err
 }

@@ -46,11 +46,12 @@ func (s *Server) audience() (viewers int, bitrate int64) {
 	load, _ := statusOf[struct { // has no value that can fail
 		Viewers    int
 		Publishers int
+		Guests     int
 		Sent       int64 `json:"sent_bits_per_second"`
 		Downloads  int64 `json:"download_bits_per_second"`
 	}](s.part("admission"))
 	load.Viewers -= load.Publishers
-	if load.Viewers == 0 {
+	if load.Viewers+load.Guests == 0 {
 		return 0, 0 // the moving averages never quite reach 0
 	}
 	return load.Viewers, load.Sent + load.Downloads

@@ -1283,6 +1283,7 @@ components:
         enabled: {type: boolean}
         name: {type: string, description: Of this node.}
         shares_sources: {type: boolean, description: "Sources are stored in the cluster, and need no -source-file."}
+        viewers: {<<: *count, description: Of all edges that respond. Each viewer counts at one edge.}
         nodes:
           type: array
           items:
@@ -1297,6 +1298,7 @@ components:
               address: {type: string, description: For gossip.}
               modes: *texts
               services: {<<: *texts, description: The URLs of its listeners.}
+              redirect: {<<: *texts, description: The URLs to which full edges redirect viewers.}
               load: *sample
               pulls:
                 type: array

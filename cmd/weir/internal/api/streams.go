@@ -136,6 +136,9 @@ func (c streamCatalog) status(name string) stream.Status {
 func (c streamCatalog) stats(name string) (s stream.Stats) {
 	if r, ok := c.running[name]; ok {
 		s = r.Stats()
+		if c.cfg.Gate.HasGuests(r.Path) { // the feed counts them too
+			s.Viewers = min(s.Viewers, c.cfg.Gate.StreamViewers(r.Path))
+		}
 	}
 	if c.splitter.IsTimeshifted(name) { // viewers of the past have a slot, but no feed
 		s.Viewers = max(s.Viewers, c.cfg.Gate.StreamViewers(name))

@@ -13,6 +13,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
+	"weir/proxy/roster"
 )
 
 // addCluster adds gossip to the node if a cluster is configured.
@@ -29,6 +30,14 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	}
 	env.Peers = n.Peers
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "cluster", Part: n.Peers})
+	if c.cluster.KeyFile != "" {
+		n.roster = roster.New(roster.Config{
+			Name: n.Peers.Name(), Network: n.Peers.RosterNetwork(), Modes: c.modeChain(), Log: env.Log.Named("roster"),
+			Settings: func() roster.Settings { return n.reloader.sharedSettings.Load().digests() },
+		})
+		n.Parts = append(n.Parts, admin.NamedPart{Name: "roster", Part: n.roster})
+		n.alerts.Add(n.roster.Alerts)
+	}
 	return nil
 }
 

@@ -24,6 +24,7 @@ import (
 	"weir/proxy/host"
 	"weir/proxy/httprule"
 	"weir/proxy/inherit"
+	"weir/proxy/roster"
 	"weir/splitter"
 )
 
@@ -60,6 +61,7 @@ type Config struct {
 	sourceFile      string
 	originOptional  bool
 	public          api.PublicAddress
+	redirect        roster.URLs
 	hasDefaultStore bool                                        // false for the demo
 	inherited       *inherit.State                              // sockets and state that survive an upgrade
 	parseErr        error                                       // from Parse; New reports it with the other errors
@@ -91,6 +93,9 @@ func NewConfig(name string) *Config {
 	fs.Var(&c.public, "front.public-address", "`HOST` in the links, keys and embed codes of the dashboard and the "+
 		"admin API, or behind a reverse proxy a URL such as https://example.com/video. The default is the name in "+
 		"the certificate")
+	fs.Var(&c.redirect, "cluster.redirect", "`URL` at which viewers reach this edge itself, such as "+
+		"https://edge2.example.com; repeatable, once per scheme. An edge that is full, overloaded or draining then "+
+		"redirects new viewers to one with room. RTSP defaults to the same host and the ports of -rtsp and -rtsps")
 	fs.BoolVar(&c.originOptional, "origin.optional", false,
 		"be ready without any origin or source, for a cluster whose sources all come through the admin API")
 	fs.BoolVar(&c.watch, "config.watch", false,
@@ -141,6 +146,9 @@ func (c *Config) validate() error {
 		if l.Addr != "" && !slices.Contains(c.modeChain(), "splitter") {
 			errs = append(errs, fmt.Errorf("-%s needs splitter in -mode", l.Name))
 		}
+	}
+	if len(c.redirect) > 0 && c.cluster.KeyFile == "" {
+		errs = append(errs, errors.New("-cluster.redirect needs -cluster.listen and -cluster.key-file"))
 	}
 	if c.watch && c.Flags.Lookup("config").Value.String() == "" {
 		errs = append(errs, errors.New("-config.watch needs -config"))

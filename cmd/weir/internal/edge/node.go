@@ -36,6 +36,7 @@ import (
 	"weir/proxy/event"
 	"weir/proxy/front"
 	"weir/proxy/outcome"
+	"weir/proxy/roster"
 	"weir/proxy/udp"
 	"weir/splitter"
 )
@@ -61,6 +62,7 @@ type Node struct {
 	Peers                     *cluster.Cluster  // nil without a cluster
 	peerUpstream              *cluster.Upstream // fetches through the edge that owns a path; nil unless edges share
 	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
+	roster                    *roster.Roster    // viewers of the whole cluster; likewise
 	Parts                     []admin.NamedPart // in start order, without the admin API
 	lists                     *channellist.Loader
 	initialLists              channellist.Options
@@ -130,7 +132,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
-		Edge: n.peerAddrMatcher(), Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
+		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
 	})
 	if err != nil {
 		return err
@@ -190,7 +192,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	cfg := front.Config{
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
-		CanPublish: c.canPublish(), Rules: c.rules,
+		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster,
 		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
@@ -203,6 +205,10 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	}
 	if rtsp, ok := n.Front.RTSPAddr().(*net.TCPAddr); ok && n.splitter != nil {
 		n.splitter.SetRTSPPort(rtsp.Port)
+	}
+	if n.roster != nil {
+		urls := c.redirect.WithListener("rtsp", n.Front.RTSPAddr())
+		n.roster.SetURLs(urls.WithListener("rtsps", n.Front.RTSPSAddr()))
 	}
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "front", Part: n.Front})
 	return n.advertiseListeners()
@@ -256,7 +262,7 @@ func (n *Node) addAdmin(
 		}
 	}
 	if n.shared != nil {
-		cfg.Cluster, cfg.Bans = n.Peers, sharedBans{n.shared}
+		cfg.Cluster, cfg.Roster, cfg.Bans = n.Peers, n.roster, sharedBans{n.shared}
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
@@ -352,6 +358,9 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 		n.log.Error("a component failed; shutting down", zap.Error(err))
 	}
 	stopLeading() // its claims would hide that this edge is leaving
+	if n.roster != nil {
+		n.roster.Leave()
+	}
 	if n.inherited != nil {
 		go n.stopLateSuccessor(serving)
 	}

@@ -61,6 +61,8 @@ type configReloader struct {
 	rules    atomic.Pointer[api.RuleConfig]
 	initial  map[string]string // the targets of all sources at startup, by path
 
+	sharedSettings atomic.Pointer[sharedSettings]
+
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
 	inputs        cli.InputFiles // as last read, even if they were invalid
@@ -225,6 +227,7 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 		}
 		r.effective[f.Name] = effectiveFlag{flag: f, shown: next.redactedValue(f), source: next.Source(f.Name)}
 	})
+	r.recordSharedSettings(next)
 }
 
 // addReloader creates the node's reloader, and applies the configured sources.

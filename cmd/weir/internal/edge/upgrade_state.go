@@ -17,6 +17,7 @@ import (
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/cluster"
+	"weir/proxy/roster"
 )
 
 // An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.
@@ -40,6 +41,8 @@ type upgradeHandoffState struct {
 	LogLevel     *zapcore.Level    // nil unless it differs from -log.level
 	Unsaved      map[string][]byte // see exportUnsaved
 	StateFile    string            // the path of the store whose entries Unsaved includes
+
+	Roster roster.Snapshot `json:",omitzero"`
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -56,7 +59,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 		return !p.Self && p.Role == cluster.Edge && p.State != cluster.Left
 	})
 	if n.shared != nil {
-		s.Shared = n.shared.Entries()
+		s.Shared, s.Roster = n.shared.Entries(), n.roster.Snapshot()
 	}
 	return s
 }
@@ -82,6 +85,10 @@ func (n *Node) restoreState() error {
 	n.admission.RestoreAdminState(n.handed.Orders)
 	n.replaceBans(n.handed.Orders.Bans)
 	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
+	if n.roster != nil {
+		n.roster.Restore(n.handed.Roster)
+		n.handed.Roster = roster.Snapshot{} // frees its memory
+	}
 	if n.handed.LogLevel != nil {
 		n.reloader.level.SetLevel(*n.handed.LogLevel)
 	}

@@ -44,6 +44,7 @@ export function clusterView() {
       {title: 'Listeners', kind: 'wide', cell: node => node.services?.join(', ')},
     ],
   });
+  const total = nodes.content.appendChild(el('.row.pager.muted', {hidden: true}));
   const search = textInput('q', 'Search pulls', {type: 'search', oninput: show});
   const pulls = table({
     title: 'Pulls', key: row => row.stream, empty: 'No pulls.', controls: search,
@@ -57,6 +58,8 @@ export function clusterView() {
 
   function show() {
     nodes.show(cluster.nodes);
+    update(total, `Viewers in the cluster: ${formatCount(cluster.viewers)}`);
+    total.hidden = !cluster.enabled;
     const text = search.value.trim().toLowerCase();
     const rows = byStream(cluster.nodes).filter(row => Object.values(row).join().toLowerCase().includes(text));
     pulls.show(rows.slice(0, maxPullRows), rows.length);

@@ -1,0 +1,177 @@
+package admission
+
+import (
+	"cmp"
+	"errors"
+	"net/netip"
+	"net/url"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
+	"github.com/prometheus/client_golang/prometheus"
+
+	"weir/admission/credentials"
+	"weir/proxy"
+	"weir/proxy/roster"
+)
+
+const (
+	// unlimitedRoom is the capacity that an edge without a limit of its own announces.
+	unlimitedRoom = 1 << 24
+	// setupTimeout is how long an RTSP client is expected to take a slot after its DESCRIBE.
+	setupTimeout = 5 * time.Second
+	// maxRemembered bounds the redirected HTTP viewers, and the RTSP clients between DESCRIBE and SETUP.
+	maxRemembered = 1 << 16
+)
+
+// errWouldRedirect sends a request from the fast path to the regular one.
+var errWouldRedirect = &proxy.Refusal{Reason: proxy.Redirected}
+
+// A redirectTable remembers where HTTP viewers have been sent. Some players reload a manifest at its first URL, and
+// must end up at the same edge again.
+type redirectTable struct {
+	total prometheus.Counter
+
+	mu     sync.Mutex // acquired before the mutexes of the slot table and the roster
+	recent *simplelru.LRU[roster.ID, sentRedirect]
+}
+
+type sentRedirect struct {
+	edge string
+	at   time.Time
+}
+
+// room returns how many more viewers of a class this edge's own limits allow. st.mu must be held.
+func (st *viewerSlotTable) room(class string) int {
+	share := func(limit int) int { return cmp.Or(int(st.o.Classes.share(class, int64(limit))), unlimitedRoom) }
+	room := share(st.o.PerEdge) - (st.counted - st.publishers)
+	if st.o.Cluster == "off" {
+		room = min(room, share(st.o.Viewers)-st.counted)
+		if st.checkBandwidth(class, 0, st.o.Assume) != nil {
+			return 0
+		}
+	}
+	return max(room-st.described.Len(), 0)
+}
+
+// expireDescribed forgets the RTSP clients that have not followed their DESCRIBE with a SETUP. st.mu must be held.
+func (st *viewerSlotTable) expireDescribed(now time.Time) {
+	for {
+		_, at, ok := st.described.GetOldest()
+		if !ok || now.Sub(at) < setupTimeout {
+			return
+		}
+		st.described.RemoveOldest()
+	}
+}
+
+// isClosed reports whether this edge wants no new viewers, whatever its limits allow.
+func (g *Gate) isClosed() bool {
+	return g.IsDraining() || g.shedder.Reason() != "" || g.roster.IsLeaving()
+}
+
+// announceRoom passes this edge's room on to the others. The slot table's mutex must be held.
+func (g *Gate) announceRoom() {
+	switch {
+	case !g.roster.IsRedirecting():
+	case g.isClosed():
+		g.roster.SetRoom(0)
+	default:
+		g.roster.SetRoom(g.slots.room(""))
+	}
+}
+
+// refreshRoom is announceRoom for a caller that does not hold the mutex.
+func (g *Gate) refreshRoom() {
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	g.announceRoom()
+}
+
+// needsOtherEdge reports whether a viewer has no slot and no room at this edge, but another edge may admit it.
+func (g *Gate) needsOtherEdge(id *viewerIdentity) bool {
+	st := g.slots
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	hasRoom := st.room(id.class) > 0 && !g.isClosed()
+	if hasRoom || st.http[id.key] != nil || st.checkKicked(id, time.Now()) != nil {
+		return false
+	}
+	if st.isInRoster(id.key) {
+		return true
+	}
+	r, isLimited := errors.AsType[*proxy.Refusal](st.checkLimits(id))
+	isOwnLimit := isLimited && st.o.Cluster == "off" && r.Reason != proxy.TooMany
+	return !isLimited || isOwnLimit
+}
+
+// redirectHTTP returns the redirect for an HTTP viewer without a slot, or nil if it stays at this edge.
+func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity) error {
+	if !v.CanRedirect || v.Publish || !g.needsOtherEdge(id) {
+		return nil
+	}
+	t, key := &g.redirects, id.key.rosterID()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	last, _ := t.recent.Get(key)
+	if time.Since(last.at) > g.policy().o.Window {
+		last.edge = ""
+	}
+	// With -admission.cluster off, there is no way to know whether the viewer has arrived.
+	isPlaying := g.slots.isInRoster(id.key) || g.slots.roster == nil && last.edge != ""
+	if !isPlaying {
+		last.edge = g.roster.Choose(v)
+	}
+	err := g.redirectTo(last.edge, v)
+	if err == nil {
+		t.recent.Remove(key)
+		return nil
+	}
+	t.recent.Add(key, sentRedirect{last.edge, time.Now()})
+	return err
+}
+
+// redirectRTSP returns the redirect for a DESCRIBE, or nil. Players follow no redirect of the SETUP that takes their
+// slot, so a client that stays counts against the room from now on.
+func (g *Gate) redirectRTSP(v *proxy.Viewer) error {
+	canRedirect, id := v.CanRedirect, g.identify(v)
+	v.CanRedirect = false // a mode may check a copy of v again
+	g.redirects.mu.Lock()
+	defer g.redirects.mu.Unlock()
+	if canRedirect && g.needsOtherEdge(&id) {
+		return g.redirectTo(g.roster.Choose(v), v)
+	}
+	g.slots.expectSetup(v.Addr)
+	return nil
+}
+
+func (st *viewerSlotTable) expectSetup(conn netip.AddrPort) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	st.described.Add(conn, time.Now())
+	st.onChange()
+}
+
+// redirectTo returns the redirect of v to an edge, or nil if that cannot serve it.
+func (g *Gate) redirectTo(edge string, v *proxy.Viewer) error {
+	credential := ""
+	grant, _ := v.Grant.(*credentials.Grant)
+	if grant != nil && grant.Token != "" && v.CredentialQuery() == "" { // no cookie or header follows to another host
+		credential = v.Taken.Parameters[0] + "=" + url.QueryEscape(grant.Token)
+	}
+	location := g.roster.Location(edge, v, credential)
+	if location == "" {
+		return nil
+	}
+	g.redirects.total.Inc()
+	return &proxy.Refusal{Reason: proxy.Redirected, Location: location}
+}
+
+// consumeMark treats the mark of a redirect like a token, which keeps it from cache keys, stream names and origins.
+func consumeMark(v *proxy.Viewer) {
+	taken := *cmp.Or(v.Taken, &proxy.ConsumedCredentials{})
+	taken.Parameters = append(slices.Clip(taken.Parameters), roster.HopParameter)
+	v.Taken, v.Query = &taken, taken.Strip(v.Query)
+}
