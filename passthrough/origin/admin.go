@@ -42,13 +42,31 @@ func adminHelp(w http.ResponseWriter, _ *http.Request) {
 
 func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
 	name, on := r.PathValue("name"), r.Method == http.MethodPut
+	if drain, _ := b.FindSharedDrain(name); drain != "" && !on {
+		http.Error(w, "the origin is drained at every edge; use weir origins -resume "+drain+" -everywhere",
+			http.StatusConflict)
+		return
+	}
 	n := b.table.drain(name, on, time.Now())
 	if n == 0 {
 		http.Error(w, "no origin has this name; weir origins lists them", http.StatusNotFound)
 		return
 	}
 	b.log.Info("origin drain changed through the admin API", zap.String("origin", name), zap.Bool("draining", on))
-	writeJSON(w, map[string]int{"origins": n})
+	writeJSON(w, struct {
+		Origins int    `json:"origins"`
+		Note    string `json:"note,omitempty"`
+	}{n, b.table.localDrainNote()})
+}
+
+// localDrainNote returns the warning for a local drain in a cluster, or "".
+func (t *originTable) localDrainNote() string {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.discoveryDeadline.IsZero() { // only an edge in a cluster expects discovery
+		return ""
+	}
+	return "at this edge only; use -everywhere for the whole cluster"
 }
 
 // drain starts or ends the drain of all origins with the given name, and returns their number.
@@ -56,7 +74,7 @@ func (t *originTable) drain(name string, on bool, now time.Time) (n int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, o := range t.allLocked() {
-		if o.name != name && o.Entry.Name != name {
+		if !o.hasName(name) {
 			continue
 		}
 		n++

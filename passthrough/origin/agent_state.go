@@ -11,7 +11,7 @@ import (
 type reportedOriginState struct {
 	node                             string // name of the agent; empty if there is none
 	draining, unreachable, unhealthy bool
-	adminDrain                       bool // drained through the admin API
+	adminDrain, sharedDrain          bool // drained through the admin API, at this edge or at all
 	capacity                         int  // session limit; 0 if unknown
 	report                           report.Report
 	hasCount                         bool // report.Sessions is valid
@@ -52,7 +52,9 @@ func (r *reportedOriginState) load() (n int, ok bool) {
 func (r *reportedOriginState) rejectsSessions() bool { return r.isDraining() || r.unhealthy }
 
 // isDraining reports whether the agent or an operator has taken the origin out of rotation.
-func (r *reportedOriginState) isDraining() bool { return r.draining || r.adminDrain }
+func (r *reportedOriginState) isDraining() bool { return r.draining || r.isDrainedByAPI() }
+
+func (r *reportedOriginState) isDrainedByAPI() bool { return r.adminDrain || r.sharedDrain }
 
 // isDeprioritized reports whether the origin should get new sessions only when no other origin can take them.
 func (r *reportedOriginState) isDeprioritized() bool {
@@ -62,7 +64,7 @@ func (r *reportedOriginState) isDeprioritized() bool {
 // label returns the state as shown in the status and the log, or "" if there is nothing to show.
 func (r *reportedOriginState) label() string {
 	switch {
-	case r.adminDrain:
+	case r.isDrainedByAPI():
 		return "draining"
 	case r.node == "":
 		return ""

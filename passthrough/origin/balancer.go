@@ -103,7 +103,8 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 	b.table = &originTable{
 		opts: b.opts, catalog: b.catalog, index: search.NewIndex(), changes: map[*catalog.Entry]bool{},
 		origins: map[*catalog.Entry][]*origin{}, lookups: map[*catalog.Entry]chan struct{}{},
-		byProtocol: map[protocol]*pathrule.Table[*pool]{},
+		sharedDrains: map[string]bool{},
+		byProtocol:   map[protocol]*pathrule.Table[*pool]{},
 	}
 	b.states = stream.NewStateTracker(log.Named("source"), b.table.redactSourceError)
 	reg.MustRegister(b.states)

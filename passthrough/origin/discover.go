@@ -177,7 +177,7 @@ func (d *discovery) pruneDiscovered(kept map[*catalog.Entry]bool, reported map[*
 	for _, o := range d.table.all() {
 		d.table.mu.Lock()
 		if !reported[o.originState] {
-			o.agent = reportedOriginState{adminDrain: o.agent.adminDrain}
+			o.agent = reportedOriginState{adminDrain: o.agent.adminDrain, sharedDrain: o.agent.sharedDrain}
 		}
 		d.table.mu.Unlock()
 	}

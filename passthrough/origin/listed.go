@@ -54,6 +54,7 @@ func (b *Balancer) activateListed(path string) error {
 	}
 	for _, s := range urls {
 		t.configs, t.origins[s], t.byName = append(t.configs, s), b.dialer.unresolved(s), nil
+		t.applySharedDrains(t.origins[s])
 		t.addSource(s)
 	}
 	t.sources[path].usedAt = time.Now()

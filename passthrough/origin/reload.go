@@ -208,6 +208,7 @@ func (t *originTable) exchange(gone []*catalog.Entry, successors map[*catalog.En
 	inherited := map[*originState]bool{}
 	for s, origins := range successors {
 		t.origins[s], t.changes[s] = origins, true
+		t.applySharedDrains(origins)
 		for _, o := range origins {
 			inherited[o.originState] = true
 		}

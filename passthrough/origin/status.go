@@ -224,7 +224,7 @@ func (p *pool) outage(now time.Time) string {
 		state, reason := o.health.State(), o.downReason
 		if o.agent.rejectsSessions() {
 			state, reason = o.agent.label(), "reported by its agent"
-			if o.agent.adminDrain {
+			if o.agent.isDrainedByAPI() {
 				reason = "set through the admin API"
 			}
 		}

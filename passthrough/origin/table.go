@@ -33,6 +33,7 @@ type originTable struct {
 	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
 	probing           bool            // probes are running, so a down origin can recover
 	pendingDrains     map[string]bool // of RestoreDrains: addresses of hostnames that are not resolved yet
+	sharedDrains      map[string]bool // by name
 }
 
 // addSource adds one URL of a source to its pool. The URLs must be added in order of preference.
@@ -118,6 +119,7 @@ func (t *originTable) replace(s *catalog.Entry, origins []*origin) {
 		return // removed while its hostname was being resolved
 	}
 	t.origins[s], t.byName = origins, nil
+	t.applySharedDrains(origins)
 	for _, p := range t.pools {
 		if slices.Contains(p.configs, s) {
 			p.refill(t.origins)

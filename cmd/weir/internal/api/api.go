@@ -8,6 +8,7 @@ package api
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	_ "embed" // for the OpenAPI document
 	"encoding/json"
 	"errors"
@@ -70,6 +71,10 @@ type Config struct {
 	RecordToken func(admission.TokenRecord) error
 	// DisconnectPublisher ends a publisher in any process of this node, and reports whether there was one.
 	DisconnectPublisher func(id string) bool
+	// DrainEverywhere starts or ends the drain of an origin at all edges. Its errors are like those of RecordToken.
+	DrainEverywhere func(name string, on bool) error
+	// OriginSessions covers all processes of this node.
+	OriginSessions func(context.Context) OriginSessions
 }
 
 // A Server is the API's handler.
@@ -149,7 +154,8 @@ func (s *Server) routes() map[string]handler {
 		"POST /tokens":              s.createToken,
 		"DELETE /tokens/{id}":       noContent(s.revokeToken),
 		"GET /origins":              returning(s.listOrigins),
-		"PATCH /origins/{name...}":  noContent(s.patchOrigin),
+		"PATCH /origins/{name...}":  s.patchOrigin,
+		"GET /origin-sessions":      returning(s.originSessions),
 		"GET /timeshift":            returning(s.timeshift),
 		"GET /cache":                returning(s.cache),
 		"GET /cache/objects":        returning(s.listObjects),

@@ -523,8 +523,43 @@ paths:
       requestBody:
         required: true
         content:
-          application/json: {schema: {type: object, required: [draining], properties: {draining: {type: boolean}}}}
+          application/json:
+            schema:
+              type: object
+              required: [draining]
+              properties:
+                draining: {type: boolean}
+                everywhere:
+                  type: boolean
+                  description: >-
+                    Applies to every edge, and is stored. Without it, the change applies to this edge until it
+                    restarts, which the header `Weir-Note` says in a cluster.
       responses: *done
+  /origin-sessions:
+    get:
+      operationId: getOriginSessions
+      summary: The sessions of all edges at the origins and sources
+      description: Includes the old processes of upgrades. An HTTP stream counts for 30 s after its last request.
+      responses:
+        "200":
+          description: The sessions
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [sessions]
+                properties:
+                  sessions:
+                    type: object
+                    description: By `scheme://name`. An origin without sessions is left out.
+                    additionalProperties: {type: integer}
+                  uncounted:
+                    type: array
+                    description: The edges that may have further sessions.
+                    items: {type: object, required: [edge, reason],
+                      properties: {edge: {type: string}, reason: {type: string}}}
+                  drained: {type: array, items: {type: string}, description: The names drained at every edge.}
+        default: *problem
   /timeshift:
     get:
       operationId: getTimeshift

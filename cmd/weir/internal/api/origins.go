@@ -45,9 +45,10 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })
 }
 
-func (s *Server) patchOrigin(r *http.Request) error {
+func (s *Server) patchOrigin(w http.ResponseWriter, r *http.Request) (err error) {
 	var patch struct {
-		Draining *bool `json:"draining"`
+		Draining   *bool `json:"draining"`
+		Everywhere bool  `json:"everywhere"`
 	}
 	if err := readJSON(r, &patch); err != nil {
 		return err
@@ -55,7 +56,19 @@ func (s *Server) patchOrigin(r *http.Request) error {
 	if patch.Draining == nil {
 		return badRequest("draining is required")
 	}
-	return s.setDraining(r, "/origins/drain/"+r.PathValue("name"), *patch.Draining)
+	if patch.Everywhere {
+		err = s.cfg.DrainEverywhere(r.PathValue("name"), *patch.Draining)
+	} else {
+		err = s.setDraining(r, "/origins/drain/"+r.PathValue("name"), *patch.Draining)
+	}
+	if err != nil {
+		return err
+	}
+	if !patch.Everywhere && s.part("cluster") != nil {
+		w.Header().Set("Weir-Note", "at this edge only; set everywhere for the whole cluster")
+	}
+	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
 // setDraining starts or ends the drain at a released route.

@@ -22,6 +22,7 @@ func (s *Server) routeControl() {
 		return
 	}
 	s.cfg.Cluster.HandleControl("GET "+controlLoadPath, returning(s.ownLoad))
+	s.cfg.Cluster.HandleControl("GET "+controlSessionsPath, returning(s.ownOriginSessions))
 	s.cfg.Cluster.HandleControl("GET "+controlPushesPath,
 		returning(func(*http.Request) ([]stream.Push, error) { return s.ownPushes(), nil }))
 	gate := http.StripPrefix("/admission", s.part("admission").(proxy.AdminProvider).Admin())

@@ -3,6 +3,7 @@ package ctl
 import (
 	"cmp"
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -10,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough/origin"
 )
@@ -21,27 +23,95 @@ func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live "+
 		"streams to other origins where possible")
 	resume := fs.String("resume", "", "put the origin with this `name` back into rotation")
+	everywhere := fs.Bool("everywhere", false, "apply -drain or -resume at every edge of the cluster, and keep it "+
+		"across restarts")
 	if err := b.parse(fs, "Lists the origins and sources of a running edge with their health. To drain one before "+
-		"maintenance:\n\n  weir origins -drain 10.0.0.1:554"); err != nil {
+		"maintenance:\n\n  weir origins -drain 10.0.0.1:554 -everywhere\n\n"+
+		"It can be stopped once TOTAL, the sessions of all edges and processes, is 0."); err != nil {
 		return err
 	}
-	method, name, done := http.MethodPut, *drain, "is draining"
-	if *resume != "" {
-		method, name, done = http.MethodDelete, *resume, "is back in rotation"
-	}
-	if name == "" {
+	name := cmp.Or(*resume, *drain)
+	switch {
+	case *everywhere && (*drain == "") == (*resume == ""):
+		return fmt.Errorf("-everywhere needs either -drain or -resume (%w)", cli.ErrUsage)
+	case name == "":
 		return b.show(ctx, b.fetchOrigins)
 	}
-	return b.apply(ctx, adminRequest{method: method, path: "origins/drain/" + name}, new(any), name+" "+done)
+	method, done := http.MethodPut, name+" is draining"
+	if *resume != "" {
+		method, done = http.MethodDelete, name+" is back in rotation"
+	}
+	if *everywhere {
+		return b.drainEverywhere(ctx, name, *resume == "", done)
+	}
+	var result struct{ Note string }
+	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, &result); err != nil {
+		return err
+	}
+	fmt.Fprintln(in.Stdout, strings.TrimSpace(done+" "+result.Note))
+	return nil
+}
+
+// drainEverywhere starts or ends a drain at all edges. It prints done, and the edges that may not have followed.
+func (b *listCommand) drainEverywhere(ctx context.Context, name string, on bool, done string) error {
+	sessions, err := b.fetchSessions(ctx)
+	if err != nil {
+		return err
+	}
+	done += " at every edge"
+	if len(sessions.Uncounted) > 0 {
+		done += " but these:" + describeUncounted(sessions.Uncounted)
+	}
+	body := map[string]bool{"draining": on, "everywhere": true}
+	return b.apply(ctx, adminRequest{method: http.MethodPatch, path: "api/v1/origins/" + name, body: body}, nil, done)
+}
+
+func (b *listCommand) fetchSessions(ctx context.Context) (sessions api.OriginSessions, err error) {
+	err = b.do(ctx, adminRequest{
+		method: http.MethodGet, path: "api/v1/origin-sessions",
+		notFound: "this edge runs an older release, which drains and counts only for itself",
+	}, &sessions)
+	return sessions, err
+}
+
+// describeUncounted returns a line for each edge.
+func describeUncounted(edges []api.UncountedEdge) (lines string) {
+	for _, e := range edges {
+		lines += fmt.Sprintf("\nedge %s %s", e.Edge, e.Reason)
+	}
+	return lines
+}
+
+// An originList is what weir origins shows.
+type originList struct {
+	origin.Status
+	Cluster api.OriginSessions `json:"cluster"`
+}
+
+// total returns the sessions of all edges at an origin, and marks a count that may be too low.
+func (l *originList) total(o *origin.OriginStatus) string {
+	n := max(o.Sessions, l.Cluster.Sessions[o.Scheme+"://"+o.Name])
+	if len(l.Cluster.Uncounted) > 0 {
+		return strconv.Itoa(n) + "+?"
+	}
+	return strconv.Itoa(n)
 }
 
 func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, error) {
-	var s origin.Status
+	var s originList
 	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &s); err != nil {
 		return nil, nil, err
 	}
+	var err error
+	s.Cluster, err = b.fetchSessions(ctx)
+	if _, isOlder := errors.AsType[notFoundError](err); isOlder {
+		s.Cluster.Uncounted = []api.UncountedEdge{{Edge: b.options.Addr, Reason: api.OlderEdge}}
+	} else if err != nil {
+		return nil, nil, err
+	}
 	t := &cli.TextTable{
-		Header: []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "REASON"}, TruncateColumn: 6,
+		Header:         []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "TOTAL", "REASON"},
+		TruncateColumn: 7,
 	}
 	up := 0
 	for _, o := range s.Origins {
@@ -67,9 +137,15 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		}
 		t.Rows = append(t.Rows, []string{o.Name, o.Scheme + " " + cmp.Or(o.Path, firstOf(o.Pools)), state,
 			strconv.Itoa(o.Sessions),
-			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), cmp.Or(why, "-")})
+			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), s.total(&o), cmp.Or(why, "-")})
 	}
 	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up) + describeStreams(s.Origins)
+	if len(s.Cluster.Drained) > 0 {
+		t.Footer += "\ndrained at every edge: " + strings.Join(s.Cluster.Drained, ", ")
+	}
+	if len(s.Cluster.Uncounted) > 0 {
+		t.Footer += "\nTOTAL may lack sessions, because" + describeUncounted(s.Cluster.Uncounted)
+	}
 	return s, t, nil
 }
 

@@ -24,6 +24,8 @@ const (
 	disconnectRequest  = "disconnect" // ends the publisher with an ID, and reports whether there was one
 	setBansRequest     = "bans"       // replaces the manual bans
 	mergeTokensRequest = "tokens"     // adds token records
+	setDrainsRequest   = "drains"     // replaces the drains that hold at every edge
+	sessionsRequest    = "sessions"   // the sessions at each origin
 	blocksRequest      = "blocks"     // the blocks of kicked viewers
 	admissionRequest   = "admission"  // an adminRequest, and its api.Response
 	listsRequest       = "lists"      // the channel lists
@@ -64,6 +66,8 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		sourceRequest:      withArgument(n.reloader.currentTarget),
 		listsRequest:       withResult(n.lists.Export),
 		uplinkRequest:      withArgument(n.reloader.origins.Uplink().NewSibling().Exchange),
+		setDrainsRequest:   withArgument(n.replaceDrains),
+		sessionsRequest:    withResult(n.reloader.origins.Sessions),
 		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.replaceBans(bans); return }),
 		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
 		admissionRequest: withArgument(func(r adminRequest) *api.Response {

@@ -255,6 +255,7 @@ func (n *Node) addAdmin(
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
 		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load, Outcomes: n.outcomes,
+		DrainEverywhere: n.drainEverywhere, OriginSessions: n.originSessions,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {

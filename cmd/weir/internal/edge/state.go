@@ -25,6 +25,7 @@ func (n *Node) kinds() []storedKind {
 	all := []storedKind{
 		{state.Bans, fromJSON(n.admission.UpdateBans), n.applySharedBans},
 		{state.Tokens, fromJSON(n.admission.MergeTokens), n.applySharedTokens},
+		{state.Drains, fromJSON(n.reloader.origins.UpdateSharedDrains), n.applySharedDrains},
 	}
 	for _, t := range n.reloader.tables() {
 		all = append(all, storedKind{
@@ -84,7 +85,7 @@ func saveMap[K comparable, V any](store *state.Store, f state.File, m map[K]V) e
 	return store.Write(f, content)
 }
 
-// syncMap sends a map of admission control to the older processes with a request, and stores it.
+// syncMap sends a map to the older processes with a request, and stores it.
 func syncMap[K comparable, V any](n *Node, current func() map[K]V, request string, f state.File) error {
 	if !n.isRestored {
 		return nil
@@ -118,6 +119,9 @@ func (n *Node) configAlerts() (all []api.Alert) {
 	r.mu.Lock()
 	unsaved := len(r.storedSources.byPath) + len(r.storedPushes.byPath) + len(r.storedLadders.byPath)
 	r.mu.Unlock()
+	if n.shared == nil {
+		unsaved += len(r.origins.SharedDrains())
+	}
 	for _, t := range n.admission.Tokens() {
 		if t.Revoked && n.shared == nil {
 			unsaved++
@@ -125,7 +129,7 @@ func (n *Node) configAlerts() (all []api.Alert) {
 	}
 	if unsaved > 0 {
 		all = append(all, api.Alert{Kind: alert.StateUnsaved, Message: fmt.Sprintf(
-			"a restart would lose %d of the sources, pushes, ladders and revocations; "+
+			"a restart would lose %d of the sources, pushes, ladders, drains and revocations; "+
 				"to save them, set source-file in the configuration and run weir upgrade", unsaved)})
 	}
 	return all

@@ -42,7 +42,8 @@ type upgradeHandoffState struct {
 	Unsaved      map[string][]byte // see exportUnsaved
 	StateFile    string            // the path of the store whose entries Unsaved includes
 
-	Roster roster.Snapshot `json:",omitzero"`
+	Roster       roster.Snapshot `json:",omitzero"`
+	SharedDrains drainSet
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -51,6 +52,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 		Streams: handoff, Orders: n.admission.AdminState(), Older: n.older.running(), IsFrozen: true,
 		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
 		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(), StateFile: n.store.Path(),
+		SharedDrains: n.reloader.origins.SharedDrains(),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -85,6 +87,7 @@ func (n *Node) restoreState() error {
 	n.admission.RestoreAdminState(n.handed.Orders)
 	n.replaceBans(n.handed.Orders.Bans)
 	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
+	n.reloader.origins.UpdateSharedDrains(n.handed.SharedDrains)
 	if n.roster != nil {
 		n.roster.Restore(n.handed.Roster)
 		n.handed.Roster = roster.Snapshot{} // frees its memory
@@ -140,7 +143,7 @@ func (n *Node) catchUp(ctx context.Context) {
 		old.copyBlocks(n.admission)
 	}
 	n.reloader.reloadForUpgrade()
-	if err := errors.Join(n.restoreShared(), n.syncBans(), n.syncTokens()); err != nil {
+	if err := errors.Join(n.restoreShared(), n.syncBans(), n.syncTokens(), n.syncDrains()); err != nil {
 		n.log.Error("cannot use the files of -source-file", zap.Error(err))
 	}
 }

@@ -23,7 +23,7 @@ const TextHeader = "# Sources that came by request. Weir writes this file.\n"
 var TextFiles = []File{Sources, Pushes, Ladders}
 
 func (s *Store) existingFiles() []File {
-	return slices.DeleteFunc([]File{Sources, Pushes, Ladders, Bans, Tokens, Cluster}, func(f File) bool {
+	return slices.DeleteFunc([]File{Sources, Pushes, Ladders, Bans, Tokens, Drains, Cluster}, func(f File) bool {
 		_, err := os.Stat(s.name(f))
 		return err != nil
 	})

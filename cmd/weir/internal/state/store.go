@@ -38,6 +38,7 @@ const (
 	Ladders    File = ".ladders"
 	Bans       File = ".bans"
 	Tokens     File = ".tokens"
+	Drains     File = ".drains"
 	Cluster    File = ".cluster"
 	Outdated   File = ".outdated" // a former Cluster, for the operator to recover
 	Thumbnails File = ".thumbnails"

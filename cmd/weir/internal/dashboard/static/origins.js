@@ -1,15 +1,15 @@
 // The view of origin servers.
 
-import {at, request} from './api.js';
+import {at, get, request} from './api.js';
 import {listTable} from './table.js';
 import {badge, el} from './ui.js';
-import {actionButton, formatCount, formatPercent, formatSince, hiddenHeading} from './widgets.js';
+import {actionButton, formatCount, formatPercent, formatSince, hiddenHeading, update} from './widgets.js';
 
 const tones = {up: 'good', idle: 'muted', ejected: 'warn', down: 'bad'};
 
 const drainButton = ({name, draining}) => actionButton(draining ? 'Resume' : 'Drain', {
-  question: !draining && `Stop sending new viewers to ${name}?`,
-  run: () => request('PATCH', at('origins', name), {body: {draining: !draining}}),
+  question: !draining && `Stop sending new viewers to ${name}, at every edge?`,
+  run: () => request('PATCH', at('origins', name), {body: {draining: !draining, everywhere: true}}),
   done: `${draining ? 'Resumed' : 'Draining'} ${name}.`,
 });
 
@@ -29,7 +29,10 @@ const listStreams = paths => paths.slice(0, maxListed).join(', ') +
   (paths.length > maxListed ? ` and ${formatCount(paths.length - maxListed)} more` : '');
 
 export function originsView() {
-  const {content, refresh} = listTable({
+  let totals, isCounting = false;
+  const total = o => totals && formatCount(totals.sessions[`${o.scheme}://${o.name}`] ?? 0) +
+    (totals.uncounted ? '+?' : '');
+  const {content, refresh: showList} = listTable({
     title: 'Origins', operation: 'origins', key: o => `${o.scheme} ${o.name}`,
     empty: 'This edge has no -origin. Cameras and other sources are listed as streams.',
     rowClass: o => o.state === 'down' || isFailing(o) ? 'failed' : '',
@@ -43,6 +46,7 @@ export function originsView() {
       {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
       count('Weight', 'weight'),
       count('Sessions', 'sessions'),
+      {title: 'At all edges', kind: 'number', cell: total},
       {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},
       {title: 'Errors in 25 s', kind: 'number', cell: recentErrors},
       {title: 'First byte', kind: 'number',
@@ -53,5 +57,21 @@ export function originsView() {
       {title: 'Actions', kind: 'actions', cell: drainButton},
     ],
   });
+  const note = content.appendChild(el('.row.pager.muted', {hidden: true}));
+
+  // A silent edge delays the totals by seconds, so the list does not wait for them.
+  async function showTotals() {
+    isCounting = true;
+    totals = await get('origin-sessions').catch(() => null);
+    isCounting = false;
+    update(note, totals?.uncounted?.map(({edge, reason}) => `Edge ${edge} ${reason}. `));
+    note.hidden = !totals?.uncounted;
+    await showList().catch(() => {}); // refresh reports the error
+  }
+
+  function refresh() {
+    if (!isCounting) showTotals();
+    return showList();
+  }
   return {title: 'Origins', content: [hiddenHeading('Origins'), content], refresh};
 }
