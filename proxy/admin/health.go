@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/optional"
 )
 
 // A readinessState is the outcome of a readiness check, as shown to operators.
@@ -114,11 +115,22 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		}
 		all = append(all, c)
 		if c.State == stateFailed {
-			failures = append(failures, c.err)
+			failures = append(failures, partError{c.err, p.Name})
 		}
 	}
 	return all, errors.Join(failures...)
 }
+
+// A partError lets the health checks on other ports exclude a part.
+type partError struct {
+	error
+	name string
+}
+
+var _ optional.PartError = partError{}
+
+func (e partError) Part() string  { return e.name }
+func (e partError) Unwrap() error { return e.error }
 
 // readyz reports whether the node accepts viewers, and with ?verbose the state of each part. Only authorized requests
 // see the reasons, which may name origins.

@@ -4,11 +4,13 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/wire"
 )
 
@@ -16,8 +18,9 @@ import (
 const readyPath = "/.well-known/weir/readyz"
 
 // healthRefusal returns the refusal for a health check on c, or nil if the node is ready. While the node drains, its
-// Retry-After is Options.DrainNotice, the delay before the listener closes.
-func (f *Front) healthRefusal(c *conn) *proxy.Refusal {
+// Retry-After is Options.DrainNotice, the delay before the listener closes. Each exclude in the query leaves one part
+// out, as for /readyz.
+func (f *Front) healthRefusal(c *conn, query url.Values) *proxy.Refusal {
 	// The cluster's port and the old process of an upgrade get no viewers from a load balancer.
 	isBalanced := !f.handedOver.Load() && !f.isPeerConn(c)
 	switch {
@@ -28,7 +31,7 @@ func (f *Front) healthRefusal(c *conn) *proxy.Refusal {
 	case !isBalanced || f.cfg.Ready == nil:
 		return nil
 	}
-	switch err := f.readiness(); {
+	switch err := joinFailures(f.readiness(), query["exclude"]); {
 	case err == nil:
 		return nil
 	case isOverloadAlone(err):
@@ -55,6 +58,24 @@ func (f *Front) readiness() error {
 	return err
 }
 
+// joinFailures joins the parts' own errors in a result of Config.Ready, except for those of the excluded parts.
+func joinFailures(err error, excluded []string) error {
+	joined, ok := err.(interface{ Unwrap() []error })
+	if !ok {
+		return err
+	}
+	var kept []error
+	for _, failure := range joined.Unwrap() {
+		part, ok := failure.(optional.PartError)
+		if !ok {
+			kept = append(kept, failure)
+		} else if !slices.Contains(excluded, part.Part()) {
+			kept = append(kept, errors.Unwrap(failure))
+		}
+	}
+	return errors.Join(kept...)
+}
+
 // isOverloadAlone reports whether err, and each error that it joins, is a refusal for overload.
 func isOverloadAlone(err error) bool {
 	if joined, ok := err.(interface{ Unwrap() []error }); ok {
@@ -79,7 +100,7 @@ func isHTTPHealthCheck(r *http.Request) bool {
 // response has no cause.
 func (f *Front) serveHTTPHealthCheck(w http.ResponseWriter, r *http.Request, c *conn) {
 	w.Header().Set("Cache-Control", "no-store")
-	if f.healthRefusal(c) != nil {
+	if f.healthRefusal(c, r.URL.Query()) != nil {
 		http.Error(w, "not ready", http.StatusServiceUnavailable)
 		return
 	}
@@ -104,7 +125,11 @@ func (f *Front) optionsRefusal(req *wire.Request, c *conn) *proxy.Refusal {
 	if !isRTSPHealthCheck(req) {
 		return nil
 	}
-	r := f.healthRefusal(c)
+	var query url.Values
+	if u, err := req.Target(); err == nil {
+		query = u.Query()
+	}
+	r := f.healthRefusal(c, query)
 	isLowerTier := req.Header.Get("User-Agent") == "Weir"
 	if r != nil && r.Reason == proxy.Overloaded && isLowerTier {
 		return nil

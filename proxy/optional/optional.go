@@ -32,3 +32,6 @@ type (
 
 // A Syncer is a cache that can make its purges survive a power loss.
 type Syncer interface{ Sync(context.Context) }
+
+// A PartError is the error of a failed readiness check, and names the part that has failed.
+type PartError interface{ Part() string }
