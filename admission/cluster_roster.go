@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"time"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
+	lru "github.com/hashicorp/golang-lru/v2"
 
 	"weir/proxy"
 	"weir/proxy/roster"
@@ -21,7 +21,7 @@ const takeoversPerWindow = 3
 // joinRoster connects the gate to the other edges.
 func (g *Gate) joinRoster(r *roster.Roster) {
 	g.roster, g.streams.roster, g.slots.onChange = r, r, g.announceRoom
-	g.redirects.recent, _ = simplelru.NewLRU[roster.ID, sentRedirect](maxRemembered, nil) // fails only for size 0
+	g.redirects.recent, _ = lru.New[roster.ID, sentRedirect](maxRemembered) // fails only for size 0
 	if g.o.Cluster == "sum" {
 		g.slots.roster = r
 	}

@@ -312,7 +312,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 		return slotlessTicket{}, nil
 	}
 	if v.Route.Exists && v.Route.IsPage() { // its WebSocket could not follow a redirect
-		if err := g.redirectHTTP(v, new(g.identify(v))); err != nil {
+		if err := g.redirectHTTP(v, new(g.identify(v)), true); err != nil {
 			return nil, err
 		}
 		return slotlessTicket{}, nil
@@ -363,17 +363,15 @@ func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admitte
 		return g.slots.admit(&id, req, time.Now())
 	}
 	if proxy.IsTrialAdmit(ctx) {
-		if g.roster.IsRedirecting() && g.needsOtherEdge(&id) {
+		if g.roster.IsRedirecting() && (g.needsOtherEdge(&id) || g.playsAt(id.key) != "") {
 			return nil, errWouldRedirect
 		}
 		return admit()
 	}
 	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
 	isContinuous := v.Route.Exists && v.Route.Kind == proxy.RouteContinuous
-	if isContinuous || !kindOf(v, v.Path).IsStreamResource() {
-		if err := g.redirectHTTP(v, &id); err != nil {
-			return nil, err
-		}
+	if redirect := g.redirectHTTP(v, &id, isContinuous || !kindOf(v, v.Path).IsStreamResource()); redirect != nil {
+		return nil, redirect
 	}
 	p, err := admit()
 	if err != nil && g.awaitClaim(ctx, v) {
@@ -383,7 +381,7 @@ func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admitte
 	if err == nil {
 		return p, nil
 	}
-	if redirect := g.redirectHTTP(v, &id); redirect != nil {
+	if redirect := g.redirectHTTP(v, &id, true); redirect != nil {
 		return nil, redirect
 	}
 	return nil, g.logRefusal(v, err)

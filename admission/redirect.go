@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/admission/credentials"
@@ -29,13 +29,12 @@ const (
 // errWouldRedirect sends a request from the fast path to the regular one.
 var errWouldRedirect = &proxy.Refusal{Reason: proxy.Redirected}
 
-// A redirectTable remembers where HTTP viewers have been sent. Some players reload a manifest at its first URL, and
+// A redirectTable remembers where HTTP viewers have been sent. Some players go on requesting their first URL, and
 // must end up at the same edge again.
 type redirectTable struct {
-	total prometheus.Counter
-
-	mu     sync.Mutex // acquired before the mutexes of the slot table and the roster
-	recent *simplelru.LRU[roster.ID, sentRedirect]
+	total      prometheus.Counter
+	recent     *lru.Cache[roster.ID, sentRedirect]
+	describing sync.Mutex // serializes redirectRTSP; acquired before the slot table's mutex
 }
 
 type sentRedirect struct {
@@ -90,47 +89,48 @@ func (g *Gate) refreshRoom() {
 	g.announceRoom()
 }
 
-// needsOtherEdge reports whether a viewer has no slot and no room at this edge, but another edge may admit it.
+// needsOtherEdge reports whether a viewer is new and has no room at this edge, but another edge may admit it.
 func (g *Gate) needsOtherEdge(id *viewerIdentity) bool {
 	st := g.slots
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	hasRoom := st.room(id.class) > 0 && !g.isClosed()
-	if hasRoom || st.http[id.key] != nil || st.checkKicked(id, time.Now()) != nil {
+	if st.room(id.class) > 0 && !g.isClosed() {
 		return false
 	}
-	if st.isInRoster(id.key) {
-		return true
+	if st.http[id.key] != nil || st.isInRoster(id.key) || st.checkKicked(id, time.Now()) != nil {
+		return false
 	}
 	r, isLimited := errors.AsType[*proxy.Refusal](st.checkLimits(id))
 	isOwnLimit := isLimited && st.o.Cluster == "off" && r.Reason != proxy.TooMany
 	return !isLimited || isOwnLimit
 }
 
-// redirectHTTP returns the redirect for an HTTP viewer without a slot, or nil if it stays at this edge.
-func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity) error {
-	if !v.CanRedirect || v.Publish || !g.needsOtherEdge(id) {
+// playsAt returns the edge to which this one has redirected an HTTP viewer that still plays, or "".
+func (g *Gate) playsAt(k httpSlotKey) string {
+	last, _ := g.redirects.recent.Peek(k.rosterID())
+	mayBePlaying := g.slots.roster == nil || g.slots.isInRoster(k) // with -admission.cluster off, that is unknown
+	if !mayBePlaying || time.Since(last.at) > g.policy().o.Window {
+		return ""
+	}
+	return last.edge
+}
+
+// redirectHTTP returns the redirect for an HTTP viewer without a slot, or nil if it stays at this edge. Unless
+// mayBeNew is set, it only repeats an earlier redirect.
+func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity, mayBeNew bool) error {
+	if !v.CanRedirect || v.Publish {
 		return nil
 	}
-	t, key := &g.redirects, id.key.rosterID()
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	last, _ := t.recent.Get(key)
-	if time.Since(last.at) > g.policy().o.Window {
-		last.edge = ""
+	edge := g.playsAt(id.key)
+	redirect := g.redirectTo(edge, v)
+	if redirect == nil && mayBeNew && g.needsOtherEdge(id) {
+		edge = g.roster.Choose(v)
+		redirect = g.redirectTo(edge, v)
 	}
-	// With -admission.cluster off, there is no way to know whether the viewer has arrived.
-	isPlaying := g.slots.isInRoster(id.key) || g.slots.roster == nil && last.edge != ""
-	if !isPlaying {
-		last.edge = g.roster.Choose(v)
+	if redirect != nil {
+		g.redirects.recent.Add(id.key.rosterID(), sentRedirect{edge, time.Now()})
 	}
-	err := g.redirectTo(last.edge, v)
-	if err == nil {
-		t.recent.Remove(key)
-		return nil
-	}
-	t.recent.Add(key, sentRedirect{last.edge, time.Now()})
-	return err
+	return redirect
 }
 
 // redirectRTSP returns the redirect for a DESCRIBE, or nil. Players follow no redirect of the SETUP that takes their
@@ -138,8 +138,8 @@ func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity) error {
 func (g *Gate) redirectRTSP(v *proxy.Viewer) error {
 	canRedirect, id := v.CanRedirect, g.identify(v)
 	v.CanRedirect = false // a mode may check a copy of v again
-	g.redirects.mu.Lock()
-	defer g.redirects.mu.Unlock()
+	g.redirects.describing.Lock()
+	defer g.redirects.describing.Unlock()
 	if canRedirect && g.needsOtherEdge(&id) {
 		return g.redirectTo(g.roster.Choose(v), v)
 	}

@@ -55,7 +55,11 @@ func TestEveryReasonHasCodes(t *testing.T) {
 		r := &proxy.Refusal{Reason: reason}
 		rtsp, phrase := r.RTSP()
 		http, sentence := r.HTTP()
-		if rtsp < 400 || rtsp > 599 || http < 400 || http > 599 || phrase == "" || sentence == "" {
+		low, high := 400, 599
+		if reason == proxy.Redirected {
+			low, high = 302, 302
+		}
+		if min(rtsp, http) < low || max(rtsp, http) > high || phrase == "" || sentence == "" {
 			t.Errorf("%s: RTSP %d %q, HTTP %d %q", reason, rtsp, phrase, http, sentence)
 		}
 		if r.Error() != string(reason) {

@@ -50,7 +50,7 @@ func (c *Cluster) listenOnMediaNetwork() {
 
 // dialNode opens the TCP connection for a service of a node.
 func dialNode(ctx context.Context, n *Node, protocol string) (net.Conn, error) {
-	if n.has(featureMediaAddr) && protocol != alpnControl {
+	if n.has(featureMediaAddr) && protocol != alpnControl && protocol != alpnRoster {
 		ctx, cancel := context.WithTimeout(ctx, mediaDialTimeout+n.contact.roundTrip())
 		defer cancel()
 		if conn, err := dialPeer(ctx, "tcp", n.mediaAddr(n.Gossip.Port()).String()); err == nil {

@@ -116,7 +116,8 @@ func (r *Roster) Location(edge string, v *proxy.Viewer, credential string) strin
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	p := r.peers[edge]
-	if err != nil || p == nil || !r.canServe(p, v) {
+	hasPath := err == nil && strings.HasPrefix(target.EscapedPath(), "/") // anything else would extend the host
+	if !hasPath || p == nil || !r.canServe(p, v) {
 		return ""
 	}
 	query := []string{target.RawQuery, credential, HopParameter + "=" + p.mark(v.Site, v)}

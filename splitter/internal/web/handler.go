@@ -91,6 +91,18 @@ func (s *Router) Admit(w http.ResponseWriter, r *http.Request) proxy.Ticket {
 	return ticket
 }
 
+// redirectPage reports whether admission control has sent the request for a player page to another edge.
+func (s *Router) redirectPage(w http.ResponseWriter, r *http.Request) bool {
+	if !proxy.ViewerFrom(r.Context()).CanRedirect {
+		return false
+	}
+	ticket := s.Admit(w, r) // a page takes no slot
+	if ticket != nil {
+		ticket.Close()
+	}
+	return ticket == nil
+}
+
 // Refuse writes the HTTP error response for err, and counts the refused request in the metrics.
 func (s *Router) Refuse(w http.ResponseWriter, err error) {
 	r := proxy.Refused(err)

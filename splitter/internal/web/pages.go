@@ -67,6 +67,9 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	isOutage := err != nil && !isUnknownStream(err) && !live.IsAllowanceExceeded(err)
 	switch {
 	case err == nil, isSource, isAwaited, hasTimeshift && (asksForPast || isOutage):
+		if s.redirectPage(w, r) {
+			return true
+		}
 		p := page.Player{
 			Name:    cmp.Or(s.cfg.Feeds.Metadata(at).Name, at[1:]),
 			Problem: problemOf(s.cfg.Feeds.States.Status(at)),
