@@ -15,10 +15,16 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/roster"
 )
 
 // newTestGate returns a Gate configured with flags such as "-admission.viewers=2".
 func newTestGate(t testing.TB, flags ...string) *Gate {
+	t.Helper()
+	return newGateWithRoster(t, nil, flags...)
+}
+
+func newGateWithRoster(t testing.TB, r *roster.Roster, flags ...string) *Gate {
 	t.Helper()
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
@@ -26,7 +32,9 @@ func newTestGate(t testing.TB, flags ...string) *Gate {
 	if err := fs.Parse(flags); err != nil {
 		t.Fatal(err)
 	}
-	g, err := New(Config{Options: *o, Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	g, err := New(Config{
+		Options: *o, Peers: proxy.Alone, Roster: r, Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,8 @@ type balancedEdges struct {
 	balancer *proxytest.Process
 	rtsp     string // the load balancer's addresses
 	http     string
-	config   string // path of its configuration file
+	config   string   // path of its configuration file
+	origins  []string // URLs
 }
 
 // startEdges starts two edges, the first with the given drain notice. It copies the load balancer's shipped
@@ -45,7 +46,8 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	t.Cleanup(echo.Close)
 	s := &balancedEdges{
 		rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t),
-		config: filepath.Join(t.TempDir(), filepath.Base(file)),
+		config:  filepath.Join(t.TempDir(), filepath.Base(file)),
+		origins: []string{origin.URL(), origin.HTTPURL(), echo.URL},
 	}
 	b, err := os.ReadFile(file)
 	if err != nil {
@@ -236,6 +238,27 @@ func TestHAProxy(t *testing.T) {
 	s.checkHTTP(t)
 	s.checkWebSocket(t)
 	s.checkLongToken(t)
+	s.checkWithoutOrigins(t)
+}
+
+// checkWithoutOrigins drains all origins of the second edge, and checks that HAProxy still passes requests to it.
+func (s *balancedEdges) checkWithoutOrigins(t *testing.T) {
+	t.Helper()
+	for _, origin := range s.origins {
+		_, name, _ := strings.Cut(origin, "://")
+		proxytest.Must(t, exec.Command(binary, "origins", "-admin", s.edges[1].admin, "-drain", name).Run())
+	}
+	for listener, addr := range map[string]string{"rtsp": s.rtsp, "http": s.http} {
+		proxytest.WaitFor(t, listener+"/edge2 down", func() bool {
+			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge2 is DOWN")
+		})
+		res, err := http.Get("http://" + addr + "/.well-known/weir/readyz?exclude=passthrough")
+		proxytest.Must(t, err)
+		res.Body.Close()
+		if res.StatusCode != http.StatusOK {
+			t.Errorf("%s: %s", listener, res.Status)
+		}
+	}
 }
 
 // A draining edge refuses connections, and nginx retries on the other edge without the viewer noticing.

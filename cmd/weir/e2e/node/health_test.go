@@ -68,3 +68,23 @@ func TestHealthChecksAgree(t *testing.T) {
 	}
 	awaitHealth(t, startBalancedEdge(t, "-origin", "rtsp://"+proxytest.ClosedAddr(t)), false)
 }
+
+func TestHealthChecksExcludeParts(t *testing.T) {
+	t.Parallel()
+	n := startBalancedEdge(t, "-origin", "rtsp://"+proxytest.ClosedAddr(t))
+	awaitHealth(t, n, false)
+	f := func(part string, want bool) {
+		t.Helper()
+		get := "GET /.well-known/weir/readyz?exclude=" + part + " HTTP/1.1"
+		proxytest.WaitFor(t, fmt.Sprint("all checks without ", part, " are ", want), func() bool {
+			return !slices.Contains([]bool{
+				isSuccessful(t, n.Front.HTTPAddr(), get), isSuccessful(t, n.Front.RTSPAddr(), get),
+				isSuccessful(t, n.Front.RTSPAddr(), "OPTIONS rtsp://edge/?exclude="+part+" RTSP/1.0"),
+			}, !want)
+		})
+	}
+	f("passthrough", true)
+	f("unknown", false)
+	n.Admin.Drain()
+	f("passthrough", false)
+}
