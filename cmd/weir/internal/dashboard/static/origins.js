@@ -28,10 +28,14 @@ const maxListed = 20;
 const listStreams = paths => paths.slice(0, maxListed).join(', ') +
   (paths.length > maxListed ? ` and ${formatCount(paths.length - maxListed)} more` : '');
 
+// formatSessions returns the sessions of all edges at an origin, and marks a count that may be too low.
+function formatSessions({scheme, name, sessions}, totals) {
+  const isComplete = totals && !totals.uncounted;
+  return formatCount(Math.max(sessions, totals?.sessions[`${scheme}://${name}`] ?? 0)) + (isComplete ? '' : '+?');
+}
+
 export function originsView() {
   let totals, isCounting = false;
-  const total = o => totals && formatCount(totals.sessions[`${o.scheme}://${o.name}`] ?? 0) +
-    (totals.uncounted ? '+?' : '');
   const {content, refresh: showList} = listTable({
     title: 'Origins', operation: 'origins', key: o => `${o.scheme} ${o.name}`,
     empty: 'This edge has no -origin. Cameras and other sources are listed as streams.',
@@ -45,8 +49,7 @@ export function originsView() {
       {title: 'Paths', cell: o => o.pools?.join(', ')},
       {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
       count('Weight', 'weight'),
-      count('Sessions', 'sessions'),
-      {title: 'At all edges', kind: 'number', cell: total},
+      {title: 'Sessions', kind: 'number', cell: o => formatSessions(o, totals)},
       {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},
       {title: 'Errors in 25 s', kind: 'number', cell: recentErrors},
       {title: 'First byte', kind: 'number',
