@@ -304,7 +304,7 @@ func TestErrorAtAnotherEdgeKeepsViewer(t *testing.T) {
 	})
 }
 
-var simulatesFullSize = flag.Bool("full", false, "simulate 100,000 viewers at 50 edges, which takes 2 GB")
+var simulatesFullSize = flag.Bool("full", false, "simulate 100,000 viewers at 50 edges")
 
 // Each viewer makes a request every two seconds, and is replaced after ten minutes.
 func TestRosterTraffic(t *testing.T) {

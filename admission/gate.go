@@ -312,7 +312,7 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 		return slotlessTicket{}, nil
 	}
 	if v.Route.Exists && v.Route.IsPage() { // its WebSocket could not follow a redirect
-		if err := g.redirectHTTP(v, new(g.identify(v)), true); err != nil {
+		if err := g.redirectHTTP(ctx, v, true); err != nil {
 			return nil, err
 		}
 		return slotlessTicket{}, nil
@@ -357,31 +357,27 @@ func (g *Gate) declaredRate(v *proxy.Viewer, id *viewerIdentity) proxy.BitRate {
 
 // admitOrRedirect returns a slot for a viewer that has none to reuse, or else a redirect or a refusal.
 func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admittedViewer) (*viewerSlot, error) {
-	id := g.identify(v)
 	admit := func() (*viewerSlot, error) {
+		id := g.identify(v) // a claim may come with the folders of its stream
 		id.rate = g.declaredRate(v, &id)
 		return g.slots.admit(&id, req, time.Now())
 	}
-	if proxy.IsTrialAdmit(ctx) {
-		if g.roster.IsRedirecting() && (g.needsOtherEdge(&id) || g.playsAt(id.key) != "") {
-			return nil, errWouldRedirect
-		}
-		return admit()
-	}
 	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
 	isContinuous := v.Route.Exists && v.Route.Kind == proxy.RouteContinuous
-	if redirect := g.redirectHTTP(v, &id, isContinuous || !kindOf(v, v.Path).IsStreamResource()); redirect != nil {
+	if redirect := g.redirectHTTP(ctx, v, isContinuous || !kindOf(v, v.Path).IsStreamResource()); redirect != nil {
 		return nil, redirect
 	}
 	p, err := admit()
+	if proxy.IsTrialAdmit(ctx) {
+		return p, err
+	}
 	if err != nil && g.awaitClaim(ctx, v) {
-		id = g.identify(v) // the claim may have come with the folders of its stream
 		p, err = admit()
 	}
 	if err == nil {
 		return p, nil
 	}
-	if redirect := g.redirectHTTP(v, &id, true); redirect != nil {
+	if redirect := g.redirectHTTP(ctx, v, true); redirect != nil {
 		return nil, redirect
 	}
 	return nil, g.logRefusal(v, err)

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"net/netip"
 	"net/url"
@@ -14,6 +15,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/playlist"
 	"weir/proxy/roster"
 )
 
@@ -117,13 +119,17 @@ func (g *Gate) playsAt(k httpSlotKey) string {
 
 // redirectHTTP returns the redirect for an HTTP viewer without a slot, or nil if it stays at this edge. Unless
 // mayBeNew is set, it only repeats an earlier redirect.
-func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity, mayBeNew bool) error {
-	if !v.CanRedirect || v.Publish {
+func (g *Gate) redirectHTTP(ctx context.Context, v *proxy.Viewer, mayBeNew bool) error {
+	if v.Protocol != "http" || !canRedirect(v) {
 		return nil
 	}
-	edge := g.playsAt(id.key)
+	id := g.identify(v)
+	edge, needsEdge := g.playsAt(id.key), mayBeNew && g.needsOtherEdge(&id)
+	if proxy.IsTrialAdmit(ctx) && (edge != "" || needsEdge) {
+		return errWouldRedirect
+	}
 	redirect := g.redirectTo(edge, v)
-	if redirect == nil && mayBeNew && g.needsOtherEdge(id) {
+	if redirect == nil && needsEdge {
 		edge = g.roster.Choose(v)
 		redirect = g.redirectTo(edge, v)
 	}
@@ -136,11 +142,11 @@ func (g *Gate) redirectHTTP(v *proxy.Viewer, id *viewerIdentity, mayBeNew bool) 
 // redirectRTSP returns the redirect for a DESCRIBE, or nil. Players follow no redirect of the SETUP that takes their
 // slot, so a client that stays counts against the room from now on.
 func (g *Gate) redirectRTSP(v *proxy.Viewer) error {
-	canRedirect, id := v.CanRedirect, g.identify(v)
+	mayLeave, id := canRedirect(v), g.identify(v)
 	v.CanRedirect = false // a mode may check a copy of v again
 	g.redirects.describing.Lock()
 	defer g.redirects.describing.Unlock()
-	if canRedirect && g.needsOtherEdge(&id) {
+	if mayLeave && g.needsOtherEdge(&id) {
 		return g.redirectTo(g.roster.Choose(v), v)
 	}
 	g.slots.expectSetup(v.Addr)
@@ -156,17 +162,33 @@ func (st *viewerSlotTable) expectSetup(conn netip.AddrPort) {
 
 // redirectTo returns the redirect of v to an edge, or nil if that cannot serve it.
 func (g *Gate) redirectTo(edge string, v *proxy.Viewer) error {
-	credential := ""
-	grant, _ := v.Grant.(*credentials.Grant)
-	if grant != nil && grant.Token != "" && v.CredentialQuery() == "" { // no cookie or header follows to another host
-		credential = v.Taken.Parameters[0] + "=" + url.QueryEscape(grant.Token)
-	}
-	location := g.roster.Location(edge, v, credential)
+	location := g.roster.Location(edge, v, credentialParameter(v))
 	if location == "" {
 		return nil
 	}
 	g.redirects.total.Inc()
 	return &proxy.Refusal{Reason: proxy.Redirected, Location: location}
+}
+
+// canRedirect reports whether v could play after a redirect. Players send no password to another host, and there is no
+// token for one that an origin or the auth hook checks.
+func canRedirect(v *proxy.Viewer) bool {
+	grant, ok := v.Grant.(*credentials.Grant)
+	hasLogin := ok && v.Protected && v.Subject != v.Certificate
+	needsPassword := v.Authorization != "" || hasLogin && grant.URLToken() == ""
+	return v.CanRedirect && !v.Publish && !needsPassword
+}
+
+// credentialParameter returns the query parameter that replaces the cookie, header or password of v, or "".
+func credentialParameter(v *proxy.Viewer) string {
+	grant, ok := v.Grant.(*credentials.Grant)
+	switch {
+	case !ok, grant.URLToken() == "", v.CredentialQuery() != "":
+		return ""
+	case grant.Token == "" && (v.Route.IsPage() || playlist.Of(v.Path) == playlist.Page):
+		return "" // people share what the address bar shows, and a browser can ask for the password again
+	}
+	return v.Taken.Parameters[0] + "=" + url.QueryEscape(grant.URLToken())
 }
 
 // consumeMark treats the mark of a redirect like a token, which keeps it from cache keys, stream names and origins.

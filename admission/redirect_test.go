@@ -157,3 +157,12 @@ func TestRedirectTablesAreBounded(t *testing.T) {
 		}
 	})
 }
+
+func TestPasswordForOriginStaysAtDrainingEdge(t *testing.T) {
+	withRosters(t, 2, true, nil, func(t *testing.T, c *rosterCluster) {
+		c.edges[0].draining.Store(true)
+		v := newcomer("http", 1)
+		v.Authorization = proxytest.BasicAuth("ann", "secret")
+		proxytest.Must(t, c.edges[0].serve(v))
+	})
+}

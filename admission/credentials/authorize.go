@@ -40,7 +40,8 @@ func (c *Authenticator) authorize(
 	default:
 		return t.refusal
 	}
-	if v.Route.Kind == proxy.RouteChannelList && t.grant.Listed && t.grant.Token == "" {
+	mayGetURL := v.Route.Kind == proxy.RouteChannelList || v.CanRedirect
+	if mayGetURL && t.grant.Listed && t.grant.Token == "" {
 		t.grant = new(*t.grant)
 		t.grant.userToken = c.users.issueToken(t.grant.Subject, password)
 	}

@@ -28,7 +28,7 @@ type Grant struct {
 	Token        string               // the token that was presented, if any; must not be logged
 	TokenID      string               // names a signed-URL token or a JWT in revocations; empty for other credentials
 	Path         string               // path of the token cookie; empty for no cookie
-	userToken    string               // stands in for the password; set only in a request for the channel list
+	userToken    string               // stands in for the password; set only for the channel list and for redirects
 }
 
 var (

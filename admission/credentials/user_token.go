@@ -12,10 +12,10 @@ import (
 	"weir/proxy"
 )
 
-// A user token stands in for a user's password in the URLs of a channel list. It is the user name, and the password
-// encrypted under a key derived from its hash. So it needs no state or key file, works on every edge with the same
-// users file, and ends when the password changes. A MAC would not do: the users file alone would suffice to forge it.
-// That is already true of Digest, whose users have an empty password in their tokens.
+// A user token stands in for a user's password in the URLs of a channel list or a redirect. It is the user name, and
+// the password encrypted under a key derived from its hash. So it needs no state or key file, works on every edge with
+// the same users file, and ends when the password changes. A MAC would not do: the users file alone would suffice to
+// forge it. That is already true of Digest, whose users have an empty password in their tokens.
 
 const userTokenPrefix = "user~"
 

@@ -296,6 +296,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	q := r.newHitQuery(c.f.clientAddr(c.addr, r.get))
 	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
 	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
+	q.viewer.CanRedirect = c.f.canRedirect(&q.viewer)
 	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
 		q.request.Served = c
 		if h := findHit(c.handler, &q.request); h != nil {

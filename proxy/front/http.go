@@ -240,6 +240,7 @@ func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
 			return v, err
 		}
 	}
+	v.CanRedirect = f.canRedirect(v)
 	return v, f.cfg.Gate.Check(r.Context(), v)
 }
 

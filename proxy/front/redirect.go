@@ -21,7 +21,7 @@ func (f *Front) prepareRedirect(r *http.Request, rules *httprule.Editor) {
 	v := rules.Viewer
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	follows := isRead && r.Header["Upgrade"] == nil && !isFromLowerTier(r.Header)
-	v.Site, v.CanRedirect = rules.Site, follows && f.canRedirect(v)
+	v.Site, v.CanRedirect = rules.Site, follows && v.CanRedirect
 	if rules.Site != httprule.OpaqueSite {
 		return
 	}

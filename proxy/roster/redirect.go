@@ -26,10 +26,10 @@ const (
 )
 
 // SetURLs sets where viewers reach this edge. With any URL, it sends and takes redirected viewers. Call it before Run.
-func (r *Roster) SetURLs(urls URLs) { r.profile.URLs = urls }
+func (r *Roster) SetURLs(urls URLs) { r.urls, r.profile.URLs = urls, urls }
 
 // URLs returns the argument of SetURLs.
-func (r *Roster) URLs() URLs { return r.currentProfile().URLs }
+func (r *Roster) URLs() URLs { return r.urls }
 
 // IsRedirecting reports whether this edge takes part in redirects. r may be nil.
 func (r *Roster) IsRedirecting() bool { return r != nil && len(r.URLs()) > 0 }
@@ -44,7 +44,7 @@ func (r *Roster) currentProfile() *profile {
 func (r *Roster) SetRoom(room int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if room != r.room && len(r.profile.URLs) > 0 && !r.isLeaving {
+	if room != r.room && r.IsRedirecting() && !r.isLeaving {
 		r.room = room
 		r.wakeSubscribers()
 	}
@@ -82,7 +82,7 @@ func (p *peer) expectedRoom() int {
 // canServe reports whether v can be sent to p, if that has room. r.mu must be held.
 func (r *Roster) canServe(p *peer, v *proxy.Viewer) bool {
 	base := p.URLs.forViewer(v)
-	hasOwnURL := base != "" && !slices.Contains(r.profile.URLs, base)
+	hasOwnURL := base != "" && !slices.Contains(r.urls, base)
 	lacksMode := slices.ContainsFunc(r.cfg.Modes, func(m string) bool { return !slices.Contains(p.Modes, m) })
 	return hasOwnURL && !lacksMode && time.Since(p.updated) < roomTTL
 }

@@ -76,6 +76,7 @@ type claimSet map[ID]uint32
 type Roster struct {
 	cfg       Config
 	admission Admission
+	urls      URLs
 
 	mu          sync.Mutex
 	viewers     map[ID]*entry

@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"crypto/md5"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -106,7 +107,8 @@ func TestRedirectKeepsTokenAndCORS(t *testing.T) {
 	t.Parallel()
 	const site, allowed = "https://tv.example", "Access-Control-Allow-Origin"
 	keys := proxytest.File(t, "keys", []byte("k1 "+strings.Repeat("ab", 16)))
-	edges := startRedirecting(t, 2, "-admission.keys", keys,
+	users := proxytest.File(t, "users", fmt.Appendf(nil, "ann:Weir:%x", md5.Sum([]byte("ann:Weir:secret"))))
+	edges := startRedirecting(t, 2, "-admission.keys", keys, "-admission.users", users,
 		"-rule", "/tv/#cors="+site+",response-header=Cache-Control: max-age=60")
 	var link struct{ Token string }
 	proxytest.Must(t, json.Unmarshal(edges[0].Do("POST", "/tokens", `{"path":"/tv","for":"1h"}`), &link))
@@ -130,6 +132,7 @@ func TestRedirectKeepsTokenAndCORS(t *testing.T) {
 	f("302 no-store [] 200 []", "?token="+link.Token, "Origin", "https://other.example")
 	f("302 no-store [] 200 []", "", "Cookie", "weir-token="+link.Token)
 	f("302 no-store [] 200 []", "", "Authorization", "Bearer "+link.Token)
+	f("302 no-store [] 200 []", "", "Authorization", proxytest.BasicAuth("ann", "secret"))
 	if res := requestAs(t, 99, url+"?weir-hop=1&token="+link.Token); res.StatusCode != http.StatusOK {
 		t.Errorf("after a redirect: %s", res.Status)
 	}
