@@ -118,7 +118,7 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 		"how long an HLS, DASH or download client keeps its viewer slot after its last request. It should span at "+
 			"least two segments")
 	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
-		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans.")
+		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans")
 	fs.Var(&o.Pace, "admission.pace",
 		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
 			"exempt. 0 means no limit")

@@ -34,7 +34,7 @@ type UncountedReason string
 const (
 	silentEdge  UncountedReason = "does not respond"
 	OlderEdge   UncountedReason = "runs an older release, and needs a drain of its own"
-	keylessEdge UncountedReason = "cannot be asked without -cluster.key-file"
+	keylessEdge UncountedReason = "is out of reach without -cluster.key-file, and needs a drain of its own"
 	OldProcess  UncountedReason = "has an old process that is stalled or of an older release"
 )
 

@@ -22,13 +22,12 @@ const drainKeyPrefix = "drain "
 // releases.
 type drainSet = map[string]bool
 
-// drainEverywhere starts or ends the drain of an origin in all processes of all edges, and stores it.
+// drainEverywhere starts or ends the drain of an origin in all processes of all edges, and stores it. Without cluster
+// keys it reaches no other edge, which api.OriginSessions then says.
 func (n *Node) drainEverywhere(name string, on bool) error {
 	origins := n.reloader.origins
 	drain, exists := origins.FindSharedDrain(name)
 	switch {
-	case n.Peers != nil && n.shared == nil:
-		return problem.New(http.StatusConflict, "a drain at every edge needs -cluster.key-file")
 	case origins.SharedDrains()[name]: // the origin may have gone since
 	case !exists:
 		return problem.New(http.StatusNotFound, "no origin has this name; weir origins lists them")
