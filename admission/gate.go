@@ -201,7 +201,7 @@ func (g *Gate) Accept(a netip.Addr) (leave func(), err error) {
 func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 	now, isRedirected := time.Now(), roster.IsRedirected(v)
 	if isRedirected {
-		consumeMark(v) // before the auth hook gets the query
+		v.Query = roster.WithoutMark(v.Query) // before the auth hook gets it
 	}
 	err := g.check(ctx, v, now)
 	if errors.Is(err, credentials.ErrBad) {
@@ -212,7 +212,7 @@ func (g *Gate) Check(ctx context.Context, v *proxy.Viewer) error {
 		g.logRefusedPublisher(v, err)
 	}
 	if isRedirected {
-		consumeMark(v) // the check of credentials replaces v.Taken
+		consumeMark(v)
 	}
 	isDescribe := v.Protocol == "rtsp" && v.Method == "DESCRIBE" && !v.Peer
 	if err == nil && isDescribe && g.roster.IsRedirecting() {

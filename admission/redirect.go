@@ -183,7 +183,7 @@ func canRedirect(v *proxy.Viewer) bool {
 func credentialParameter(v *proxy.Viewer) string {
 	grant, ok := v.Grant.(*credentials.Grant)
 	switch {
-	case !ok, grant.URLToken() == "", v.CredentialQuery() != "":
+	case !ok, grant.URLToken() == "", roster.WithoutMark(v.CredentialQuery()) != "":
 		return ""
 	case grant.Token == "" && (v.Route.IsPage() || playlist.Of(v.Path) == playlist.Page):
 		return "" // people share what the address bar shows, and a browser can ask for the password again
@@ -195,5 +195,5 @@ func credentialParameter(v *proxy.Viewer) string {
 func consumeMark(v *proxy.Viewer) {
 	taken := *cmp.Or(v.Taken, &proxy.ConsumedCredentials{})
 	taken.Parameters = append(slices.Clip(taken.Parameters), roster.HopParameter)
-	v.Taken, v.Query = &taken, taken.Strip(v.Query)
+	v.Taken = &taken
 }

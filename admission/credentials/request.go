@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/roster"
 )
 
 const (
@@ -42,8 +43,10 @@ func (c *requestCredentials) isInHeader() bool {
 func parseCredentials(v *proxy.Viewer, query string, names []string, cookie string) (s requestCredentials, err error) {
 	queryToken, n := TokenFromQuery(query, names, v.Protocol == "rtsp")
 	s.parseAuthorization(v.Authorization)
+	// A redirect puts a token in place of the header, which some clients send again.
+	isInBoth := n > 0 && s.token != "" && !roster.IsRedirected(v)
 	switch {
-	case n > 1 || n > 0 && s.token != "":
+	case n > 1 || isInBoth:
 		return s, refuse(proxy.BadRequest, "request has more than one token")
 	case n > 0:
 		s.token, s.tokenInURL = queryToken, true

@@ -12,7 +12,7 @@ import (
 // that it is configured with.
 func (f *Front) canRedirect(v *proxy.Viewer) bool {
 	isEdge := v.Peer || v.UserAgent == "Weir" || v.Via != ""
-	return !isEdge && f.cfg.Roster.IsRedirecting() && !roster.IsRedirected(v)
+	return !isEdge && f.cfg.Roster.IsRedirecting() && !roster.IsJustRedirected(v)
 }
 
 // prepareRedirect notes what a redirect of r needs. If r itself follows a redirect, it restores the Origin header that

@@ -5,15 +5,18 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"math/rand/v2"
+	"net/netip"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
 	"weir/proxy"
 )
 
-// HopParameter marks the URL of a redirect, so that the next edge does not redirect again. It grants no access.
+// HopParameter marks the URL of a redirect, so that the next edge does not redirect again. It grants no access. Its
+// value is the time at that edge, and for a browser the signed site of the page.
 const HopParameter = "weir-hop"
 
 const (
@@ -23,6 +26,8 @@ const (
 	unconfirmedTTL = 3 * time.Second
 	// maxUnconfirmed bounds those redirects, per edge.
 	maxUnconfirmed = 1 << 14
+	// markTTL is how long a mark prevents another redirect. A URL that is opened later has been bookmarked or shared.
+	markTTL = 30 * time.Second
 )
 
 // SetURLs sets where viewers reach this edge. With any URL, it sends and takes redirected viewers. Call it before Run.
@@ -65,6 +70,12 @@ func (r *Roster) IsLeaving() bool {
 	return r.isLeaving
 }
 
+// A pendingRedirect is a redirect that the room of its target does not reflect yet.
+type pendingRedirect struct {
+	client netip.Addr
+	at     time.Time
+}
+
 // setRoom stores the announced room. Each slot that has been taken confirms one redirect.
 func (p *peer) setRoom(room int) {
 	taken := min(max(p.room-room, 0), len(p.unconfirmed))
@@ -73,10 +84,29 @@ func (p *peer) setRoom(room int) {
 
 // expectedRoom returns the room that is left when all redirected viewers have arrived.
 func (p *peer) expectedRoom() int {
-	for len(p.unconfirmed) > 0 && time.Since(p.unconfirmed[0]) > unconfirmedTTL {
+	for len(p.unconfirmed) > 0 && time.Since(p.unconfirmed[0].at) > unconfirmedTTL {
 		p.unconfirmed = p.unconfirmed[1:]
 	}
 	return p.room - len(p.unconfirmed)
+}
+
+// likelyRoom is like expectedRoom, but counts each client once. One that follows no redirects then keeps no others out.
+func (p *peer) likelyRoom() int {
+	clients := map[netip.Addr]bool{}
+	for _, pending := range p.unconfirmed {
+		clients[pending.client] = true
+	}
+	return p.room - len(clients)
+}
+
+// withRoom returns the edges that can serve v, and have room by the given measure. r.mu must be held.
+func (r *Roster) withRoom(v *proxy.Viewer, room func(*peer) int) (all []*peer) {
+	for _, p := range r.peers {
+		if p.room > 0 && room(p) > 0 && r.canServe(p, v) {
+			all = append(all, p)
+		}
+	}
+	return all
 }
 
 // canServe reports whether v can be sent to p, if that has room. r.mu must be held.
@@ -92,11 +122,9 @@ func (r *Roster) canServe(p *peer, v *proxy.Viewer) bool {
 func (r *Roster) Choose(v *proxy.Viewer) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	var all []*peer
-	for _, p := range r.peers {
-		if p.expectedRoom() > 0 && r.canServe(p, v) {
-			all = append(all, p)
-		}
+	all := r.withRoom(v, (*peer).expectedRoom)
+	if len(all) == 0 {
+		all = r.withRoom(v, (*peer).likelyRoom)
 	}
 	if len(all) == 0 {
 		return ""
@@ -104,7 +132,7 @@ func (r *Roster) Choose(v *proxy.Viewer) string {
 	rand.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	p := slices.MaxFunc(all[:min(2, len(all))], func(a, b *peer) int { return a.expectedRoom() - b.expectedRoom() })
 	if len(p.unconfirmed) < maxUnconfirmed {
-		p.unconfirmed = append(p.unconfirmed, time.Now())
+		p.unconfirmed = append(p.unconfirmed, pendingRedirect{v.Addr.Addr(), time.Now()})
 	}
 	return p.name
 }
@@ -120,17 +148,18 @@ func (r *Roster) Location(edge string, v *proxy.Viewer, credential string) strin
 	if !hasPath || p == nil || !r.canServe(p, v) {
 		return ""
 	}
-	query := []string{target.RawQuery, credential, HopParameter + "=" + p.mark(v.Site, v)}
+	mark := strconv.FormatInt(time.Now().Add(p.clockOffset).Unix(), 10)
+	if v.Site != "" {
+		mark += "." + p.sign(v.Site, v)
+	}
+	query := []string{WithoutMark(target.RawQuery), credential, HopParameter + "=" + mark}
 	query = slices.DeleteFunc(query, func(s string) bool { return s == "" })
 	return p.URLs.forViewer(v) + target.EscapedPath() + "?" + strings.Join(query, "&")
 }
 
-// mark returns the value of HopParameter. A browser sends "Origin: null" after a redirect between two other origins
-// (Fetch §4.4), so the value names the page's site. Its signature keeps other sites from claiming that one.
-func (p *profile) mark(site string, v *proxy.Viewer) string {
-	if site == "" {
-		return "1"
-	}
+// sign returns the site for a mark. A browser sends "Origin: null" after a redirect between two other origins
+// (Fetch §4.4), and the signature keeps other sites from claiming this one.
+func (p *profile) sign(site string, v *proxy.Viewer) string {
 	mac := hmac.New(sha256.New, []byte(p.Secret))
 	mac.Write([]byte(v.Addr.Addr().String() + " " + site))
 	encode := base64.RawURLEncoding.EncodeToString
@@ -151,12 +180,27 @@ func markOf(v *proxy.Viewer) string {
 // IsRedirected reports whether the URL of v comes from a redirect.
 func IsRedirected(v *proxy.Viewer) bool { return markOf(v) != "" }
 
+// IsJustRedirected is like IsRedirected, but ignores a mark that has expired.
+func IsJustRedirected(v *proxy.Viewer) bool {
+	stamp, _, _ := strings.Cut(markOf(v), ".")
+	if stamp == "" {
+		return false
+	}
+	seconds, _ := strconv.ParseInt(stamp, 10, 64) // 0 has expired
+	return time.Since(time.Unix(seconds, 0)) < markTTL
+}
+
+// WithoutMark removes HopParameter from a query.
+func WithoutMark(query string) string {
+	return (&proxy.ConsumedCredentials{Parameters: []string{HopParameter}}).Strip(query)
+}
+
 // SiteOf returns the Origin header that v has sent to the edge that redirected it, or "". r may be nil.
 func (r *Roster) SiteOf(v *proxy.Viewer) string {
-	mark := markOf(v)
-	encoded, _, _ := strings.Cut(mark, ".")
+	_, signed, _ := strings.Cut(markOf(v), ".")
+	encoded, _, _ := strings.Cut(signed, ".")
 	site, _ := base64.RawURLEncoding.DecodeString(encoded) // the comparison fails too
-	if r == nil || !hmac.Equal([]byte(mark), []byte(r.currentProfile().mark(string(site), v))) {
+	if r == nil || !hmac.Equal([]byte(signed), []byte(r.currentProfile().sign(string(site), v))) {
 		return ""
 	}
 	return string(site)

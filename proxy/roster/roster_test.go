@@ -149,9 +149,9 @@ func TestLocation(t *testing.T) {
 				t.Errorf("%s at %s: %q, want %q", target, base, got, want)
 			}
 		}
-		f("https://b/tv", "/a%2Fb?token=x", false, "https://b/tv/a%2Fb?token=x&weir-hop=1")
-		f("http://b", "http://other.example/a", false, "http://b/a?weir-hop=1")
-		f("http://b", "//other.example/a", false, "http://b//other.example/a?weir-hop=1")
+		f("https://b/tv", "/a%2Fb?weir-hop=1&token=x", false, "https://b/tv/a%2Fb?token=x&weir-hop=946684800")
+		f("http://b", "http://other.example/a", false, "http://b/a?weir-hop=946684800")
+		f("http://b", "//other.example/a", false, "http://b//other.example/a?weir-hop=946684800")
 		f("http://b", "*", false, "")
 		f("http://b", "/a", true, "")
 		f("rtsp://b", "/a", false, "")
@@ -166,7 +166,7 @@ func TestSiteIsSigned(t *testing.T) {
 		u, _ := url.Parse(location)
 		v.Target = u.RequestURI()
 		forged, stolen := *v, *v
-		forged.Target, stolen.Addr = strings.Replace(v.Target, "=a", "=b", 1), proxytest.Addr(2)
+		forged.Target, stolen.Addr = strings.Replace(v.Target, ".a", ".b", 1), proxytest.Addr(2)
 		if b.SiteOf(v) != v.Site || b.SiteOf(&forged) != "" || b.SiteOf(&stolen) != "" {
 			t.Errorf("sites: %q, forged %q, stolen %q", b.SiteOf(v), b.SiteOf(&forged), b.SiteOf(&stolen))
 		}
@@ -199,5 +199,31 @@ func TestLastingDifferencesRaiseAlerts(t *testing.T) {
 		f(same, 0, 1, "")
 		f(same, 5*time.Minute, 15, "the clock differs between this edge (a) and b (+300 s)")
 		f(profile{URLs: r.URLs()}, 0, 15, sameURL+" between this edge (a) and b")
+	})
+}
+
+func TestMarkExpires(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		v := &proxy.Viewer{Protocol: "http", Target: "/a"}
+		v.Target, _ = locationAt("http://b", v)
+		for _, want := range []bool{true, false} {
+			if IsJustRedirected(v) != want {
+				t.Errorf("%s at %v: want %v", v.Target, time.Now(), want)
+			}
+			<-time.After(markTTL)
+		}
+	})
+}
+
+func TestOneClientCannotUseUpRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, got := New(Config{}), ""
+		r.applyUpdate(newPeer("b"), &update{Room: 2, Profile: &profile{URLs: URLs{"http://b"}}})
+		for _, client := range []int{1, 1, 1, 2, 3} {
+			got += r.Choose(&proxy.Viewer{Addr: proxytest.Addr(client), Protocol: "http"}) + ","
+		}
+		if got != "b,b,b,b,," {
+			t.Errorf("chosen: %s", got)
+		}
 	})
 }

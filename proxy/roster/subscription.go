@@ -86,7 +86,7 @@ type peer struct {
 	updated     time.Time
 	clockOffset time.Duration // by which its clock is ahead
 	room        int
-	unconfirmed []time.Time          // of the redirects to it that room does not reflect yet, oldest first
+	unconfirmed []pendingRedirect    // oldest first
 	differences map[string]time.Time // since when each difference has lasted, by its description
 }
 

@@ -122,6 +122,9 @@ func TestRedirectKeepsTokenAndCORS(t *testing.T) {
 		n++
 		first := requestAs(t, n, url+query, header...)
 		second := requestAs(t, n, first.Header.Get("Location"), "Origin", "null")
+		if kept := requestAs(t, n, first.Header.Get("Location"), header...); kept.StatusCode != http.StatusOK {
+			t.Errorf("%s at both edges: %s", header[0], kept.Status)
+		}
 		got := fmt.Sprintf("%d %s [%s] %d [%s]", first.StatusCode, first.Header.Get("Cache-Control"),
 			first.Header.Get(allowed), second.StatusCode, second.Header.Get(allowed))
 		if strings.Replace(got, "private, ", "", 1) != want {
@@ -133,7 +136,8 @@ func TestRedirectKeepsTokenAndCORS(t *testing.T) {
 	f("302 no-store [] 200 []", "", "Cookie", "weir-token="+link.Token)
 	f("302 no-store [] 200 []", "", "Authorization", "Bearer "+link.Token)
 	f("302 no-store [] 200 []", "", "Authorization", proxytest.BasicAuth("ann", "secret"))
-	if res := requestAs(t, 99, url+"?weir-hop=1&token="+link.Token); res.StatusCode != http.StatusOK {
+	marked := fmt.Sprintf("%s?weir-hop=%d&token=%s", url, time.Now().Add(time.Hour).Unix(), link.Token)
+	if res := requestAs(t, 99, marked); res.StatusCode != http.StatusOK {
 		t.Errorf("after a redirect: %s", res.Status)
 	}
 }
