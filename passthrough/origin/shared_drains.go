@@ -78,9 +78,17 @@ func (b *Balancer) Sessions() map[string]int {
 		if o.IsHTTP() {
 			n = max(n, len(active[o.name]))
 		}
+		if o.IsHTTP() && o.meter.Load().Recent().Requests > 0 && b.table.isAloneInPool(o) {
+			n = max(n, 1) // the index has no streams of such a pool
+		}
 		if n > 0 {
 			all[o.URL.Scheme+"://"+o.name] += n
 		}
 	}
 	return all
+}
+
+// isAloneInPool reports whether o is the only origin for some path. t.mu must be held.
+func (t *originTable) isAloneInPool(o *origin) bool {
+	return slices.ContainsFunc(t.pools, func(p *pool) bool { return len(p.origins) == 1 && p.origins[0] == o })
 }

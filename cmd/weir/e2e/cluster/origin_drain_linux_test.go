@@ -87,3 +87,19 @@ func TestOlderEdgeIsNamed(t *testing.T) {
 	awaitOrigins(t, e.Host, "edge older runs an older release", "-drain", origin, "-everywhere")
 	awaitOrigins(t, older.Host, ` 0\+\? `)
 }
+
+func TestHTTPOriginIsInUseBetweenRequests(t *testing.T) {
+	t.Parallel()
+	edges := startRedirecting(t, 2)
+	requestAs(t, 1, edges[0].HTTP+"/tv/index.m3u8")
+	awaitOrigins(t, edges[1].Host, `up +0 +\d+ +0 +[12] `)
+}
+
+func TestLostEdgeIsNamedAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	edges := startRedirecting(t, 2)
+	edges[1].Kill()
+	edges[0].Upgrade()
+	edges[0].Upgrade() // the first process no longer responds
+	awaitOrigins(t, edges[0].Host, "edge "+edges[1].Host+" does not respond")
+}

@@ -32,10 +32,12 @@ type UncountedReason string
 
 // The reasons why an edge is not counted.
 const (
-	silentEdge  UncountedReason = "does not respond"
-	OlderEdge   UncountedReason = "runs an older release, and needs a drain of its own"
-	keylessEdge UncountedReason = "is out of reach without -cluster.key-file, and needs a drain of its own"
-	OldProcess  UncountedReason = "has an old process that is stalled or of an older release"
+	SilentEdge   UncountedReason = "does not respond"
+	departedEdge UncountedReason = "has just left the cluster, perhaps for an upgrade"
+	isolatedEdge UncountedReason = "has not found its cluster"
+	OlderEdge    UncountedReason = "runs an older release, and needs a drain of its own"
+	keylessEdge  UncountedReason = "is out of reach without -cluster.key-file, and needs a drain of its own"
+	OldProcess   UncountedReason = "has an old process that is stalled or of an older release"
 )
 
 // rejoinTimeout is how long an edge that has left the cluster may be about to return from an upgrade.
@@ -49,41 +51,56 @@ func (o *OriginSessions) Add(other OriginSessions) {
 	o.Uncounted = append(o.Uncounted, other.Uncounted...)
 }
 
+// ownOriginSessions also names the edges that this one has lost, of which an edge that has started since knows nothing.
 func (s *Server) ownOriginSessions(r *http.Request) (OriginSessions, error) {
-	return s.cfg.OriginSessions(r.Context()), nil
+	own := s.cfg.OriginSessions(r.Context())
+	members, ok := s.part("cluster").(*cluster.Cluster)
+	if !ok {
+		return own, nil
+	}
+	for _, n := range members.Nodes() {
+		switch {
+		case n.Role != cluster.Edge || n.Self:
+		case n.State == cluster.Left && !n.Bye: // it may only be cut off
+			own.Uncounted = append(own.Uncounted, UncountedEdge{n.Name, SilentEdge})
+		case n.State == cluster.Left && time.Since(n.Since) < rejoinTimeout:
+			own.Uncounted = append(own.Uncounted, UncountedEdge{n.Name, departedEdge})
+		case n.State != cluster.Left && s.cfg.Cluster == nil:
+			own.Uncounted = append(own.Uncounted, UncountedEdge{n.Name, keylessEdge})
+		}
+	}
+	return own, nil
 }
 
 func (s *Server) originSessions(r *http.Request) (OriginSessions, error) {
-	all := s.cfg.OriginSessions(r.Context())
+	responses := s.callPeers(r, toAll(http.MethodGet, controlSessionsPath, nil))
+	all, err := s.ownOriginSessions(r)
 	all.Drained = slices.Sorted(maps.Keys(s.cfg.Balancer.SharedDrains()))
-	members, ok := s.part("cluster").(*cluster.Cluster)
-	if !ok {
-		return all, nil
+	hasResponded := map[string]bool{s.nodeName(): true}
+	for _, res := range responses {
+		all.Add(sessionsIn(res))
+		hasResponded[res.Edge] = res.Code == http.StatusOK
 	}
-	responses := map[string]cluster.ControlResponse{}
-	for _, res := range s.callPeers(r, toAll(http.MethodGet, controlSessionsPath, nil)) {
-		responses[res.Edge] = res
+	isNamed := map[string]bool{}
+	all.Uncounted = slices.DeleteFunc(all.Uncounted, func(e UncountedEdge) bool {
+		isNeedless := isNamed[e.Edge] || hasResponded[e.Edge] && e.Reason != OldProcess
+		isNamed[e.Edge] = isNamed[e.Edge] || !isNeedless
+		return isNeedless
+	})
+	if s.cfg.Cluster != nil && len(responses) == 0 && s.cfg.Cluster.Ready() != nil {
+		all.Uncounted = append(all.Uncounted, UncountedEdge{s.nodeName(), isolatedEdge})
 	}
-	for _, n := range members.Nodes() {
-		// An edge that has disappeared without notice may only be cut off.
-		hasStopped := n.Bye && time.Since(n.Since) > rejoinTimeout
-		if n.Role == cluster.Edge && !n.Self && !hasStopped {
-			all.Add(s.sessionsIn(n.Name, responses[n.Name]))
-		}
-	}
-	return all, nil
+	return all, err
 }
 
-// sessionsIn decodes the response of an edge, which is zero if it was not asked.
-func (s *Server) sessionsIn(edge string, res cluster.ControlResponse) (sessions OriginSessions) {
-	reason := silentEdge
+// sessionsIn decodes the response of an edge.
+func sessionsIn(res cluster.ControlResponse) (sessions OriginSessions) {
+	reason := SilentEdge
 	switch {
 	case res.Code == http.StatusOK && json.Unmarshal(res.Body, &sessions) == nil:
 		return sessions
 	case res.Code == http.StatusNotFound || errors.Is(res.Err, errors.ErrUnsupported):
 		reason = OlderEdge
-	case s.cfg.Cluster == nil:
-		reason = keylessEdge
 	}
-	return OriginSessions{Uncounted: []UncountedEdge{{edge, reason}}}
+	return OriginSessions{Uncounted: []UncountedEdge{{res.Edge, reason}}}
 }

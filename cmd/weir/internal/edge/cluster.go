@@ -29,6 +29,8 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 		return err
 	}
 	env.Peers = n.Peers
+	n.unseen.edges = n.handed.Edges
+	n.Peers.OnChange(func() { n.unseen.update(n.Peers.Nodes()) })
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "cluster", Part: n.Peers})
 	if c.cluster.KeyFile != "" {
 		n.roster = roster.New(roster.Config{

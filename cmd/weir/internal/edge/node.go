@@ -65,6 +65,7 @@ type Node struct {
 	roster                    *roster.Roster    // viewers of the whole cluster; likewise
 	Parts                     []admin.NamedPart // in start order, without the admin API
 	lists                     *channellist.Loader
+	unseen                    unseenEdges
 	initialLists              channellist.Options
 	reloader                  *configReloader
 	discovery                 *originDiscovery // nil without a cluster

@@ -89,5 +89,8 @@ func (n *Node) originSessions(ctx context.Context) api.OriginSessions {
 			all.Uncounted = []api.UncountedEdge{{Edge: n.name(), Reason: api.OldProcess}}
 		}
 	}
+	for name := range n.unseen.update(nil) {
+		all.Uncounted = append(all.Uncounted, api.UncountedEdge{Edge: name, Reason: api.SilentEdge})
+	}
 	return all
 }

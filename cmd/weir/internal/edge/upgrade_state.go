@@ -44,6 +44,7 @@ type upgradeHandoffState struct {
 
 	Roster       roster.Snapshot `json:",omitzero"`
 	SharedDrains drainSet
+	Edges        edgeSet // see unseenEdges
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -62,6 +63,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 	})
 	if n.shared != nil {
 		s.Shared, s.Roster = n.shared.Entries(), n.roster.Snapshot()
+		s.Edges = n.unseen.export(n.Peers.Nodes())
 	}
 	return s
 }
