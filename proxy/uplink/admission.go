@@ -93,17 +93,19 @@ func (st *Stream) isJuniorTo(other *Stream) bool {
 	return st.began.IsZero() || st.isExcess || !other.began.After(st.began)
 }
 
-// isInTheWay reports whether a lingering pull takes what another stream needs. A stream that has never kept time may
-// have a slow encoder, so it counts only if this one is delayed too. A new pull cannot show its delay before it plays,
-// so it counts if the link has recently been congested.
+// isInTheWay reports whether a lingering pull takes what another stream needs. A stream that is behind may have a slow
+// encoder or another link, so it counts only if this pull is delayed too. A new pull cannot show its delay before it
+// plays, so it counts if the link has recently been congested.
 func (st *Stream) isInTheWay(now time.Time) bool {
 	const startTime, congestionTTL = 5 * time.Second, 5 * time.Minute
 	s := st.scheduler
-	isDelayed := st.lag.current > onTime && s.isHolding()
 	isStarting := now.Sub(s.startedAt.Load()) < startTime && s.startedAt.Load().After(st.began)
+	mayBeDelayed := st.lag.current > onTime/2 || st.isSegmented // a segment has time to spare
 	switch {
-	case isDelayed, now.Before(s.shedUntil.Load()):
+	case st.lag.current > onTime && s.isHolding():
 		s.shedAt.Store(now)
+		return true
+	case mayBeDelayed && now.Before(s.shedUntil.Load()):
 		return true
 	case s.capacity() == 0:
 		return isStarting && (st.lag.current > minLag || now.Sub(s.shedAt.Load()) < congestionTTL)

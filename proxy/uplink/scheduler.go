@@ -59,7 +59,7 @@ type Scheduler struct {
 	turns     [classes]chan struct{} // held by the transfer of a class that reads next
 	holdUntil moment.Time            // background transfers wait until then
 	busyUntil moment.Time            // a transfer has recently waited for maxPause in vain
-	shedUntil moment.Time            // likewise, if the stream has kept time before; lingering pulls end
+	shedUntil moment.Time            // likewise, if the stream has kept time before
 
 	backgroundAt moment.Time // when a background transfer last read
 	startedAt    moment.Time // when a pull last started

@@ -44,8 +44,8 @@ func (l *testLink) pull(name string, bitrate float64, speed func(age, lag time.D
 	return p
 }
 
-func (l *testLink) linger(bitrate float64) *testPull {
-	p := l.pull("/lingering", bitrate, nil)
+func (l *testLink) linger(speed func(age, lag time.Duration) float64) *testPull {
+	p := l.pull("/lingering", 4, speed)
 	p.isLingering.Store(true)
 	return p
 }
@@ -130,8 +130,7 @@ func TestAsManyStreamsAsFitSurviveAJointStart(t *testing.T) {
 
 func TestCongestedStreamGetsTheLink(t *testing.T) {
 	simulate(t, 0, func(l *testLink) {
-		lingering, warm := l.linger(4), l.download(Background())
-		l.pull("/a", 4, func(age, lag time.Duration) float64 {
+		speed := func(age, lag time.Duration) float64 {
 			if lag > 1500*time.Millisecond {
 				l.t.Errorf("%v behind after %v", lag, age)
 			}
@@ -139,7 +138,9 @@ func TestCongestedStreamGetsTheLink(t *testing.T) {
 				return 1.2
 			}
 			return 0.5
-		})
+		}
+		l.pull("/a", 4, speed)
+		lingering, warm := l.linger(speed), l.download(Background())
 		viewer := l.download(new(Demand))
 		time.Sleep(30 * time.Second)
 		if len(lingering.ended) == 0 || len(l.Alerts()) > 0 {
@@ -154,7 +155,7 @@ func TestCongestedStreamGetsTheLink(t *testing.T) {
 func TestSlowSourceCostsOthersNothing(t *testing.T) {
 	f := func(name string, maxHeld time.Duration, wantAlert string, speed func(age, lag time.Duration) float64) {
 		simulate(t, 0, func(l *testLink) {
-			lingering := l.linger(4)
+			lingering := l.linger(nil)
 			l.read(Background(), 1<<40, 1)
 			l.pull("/a", 4, speed)
 			if held := l.heldWithin(10 * time.Minute); held > maxHeld || len(lingering.ended) > 0 {
@@ -173,6 +174,12 @@ func TestSlowSourceCostsOthersNothing(t *testing.T) {
 			return 0
 		}
 		return 0.9
+	})
+	f("slow after a minute", 5*time.Second, " 108 s behind", func(age, _ time.Duration) float64 {
+		if age < time.Minute {
+			return 1
+		}
+		return 0.8
 	})
 	f("a drifting clock", 0, "", constantSpeed(0.995))
 	f("bursts", 0, "", func(age, _ time.Duration) float64 {
