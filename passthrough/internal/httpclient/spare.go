@@ -43,8 +43,14 @@ type sparePool struct {
 	Spares
 	manifestAt moment.Time // of the last request for one
 	limiter    *rate.Limiter
-	dials      []chan *httpConn // that no request has claimed; each gets the connection, or nil
-	pending    int              // including the claimed ones
+	dials      []*spareDial // that no request has claimed
+	pending    int          // including the claimed ones
+}
+
+// A spareDial opens a spare connection.
+type spareDial struct {
+	cancel context.CancelFunc
+	result chan *httpConn // gets the connection, or nil, if a request has claimed it
 }
 
 // KeepReady implements Transport.
@@ -81,45 +87,57 @@ func (t *syncTransport) replenish(n int) {
 		if !p.limiter.Allow() {
 			return
 		}
-		result := make(chan *httpConn, 1)
-		p.dials = append(p.dials, result)
+		ctx, cancel := context.WithCancel(context.Background())
+		d := &spareDial{cancel, make(chan *httpConn, 1)}
+		p.dials = append(p.dials, d)
 		p.pending++
-		go t.dialSpare(p, result)
+		go t.dialSpare(ctx, p, d)
 	}
 }
 
-func (t *syncTransport) dialSpare(p *sparePool, result chan *httpConn) {
+func (t *syncTransport) dialSpare(ctx context.Context, p *sparePool, d *spareDial) {
 	defer proxy.Recover(t.log, proxy.ScopeHTTP, nil)
-	defer close(result)
+	defer close(d.result)
+	defer d.cancel()
 	var c *httpConn
-	if nc, err := p.Dial(context.Background()); err == nil {
+	if nc, err := p.Dial(ctx); err == nil {
 		c = newHTTPConn(t, nc)
 	}
 	t.mu.Lock()
-	isClaimed := !slices.Contains(p.dials, result)
-	p.dials = slices.DeleteFunc(p.dials, func(d chan *httpConn) bool { return d == result })
+	isClaimed := !slices.Contains(p.dials, d)
+	p.dials = slices.DeleteFunc(p.dials, func(other *spareDial) bool { return other == d })
 	p.pending--
 	t.mu.Unlock()
 	switch {
 	case isClaimed:
-		result <- c
+		d.result <- c
 	case c != nil:
 		t.putIdle(c)
 	}
 }
 
 // claimSpare waits for the oldest spare connection that is being dialed. It returns nil if there is none, or it fails.
-func (t *syncTransport) claimSpare() *httpConn {
+func (t *syncTransport) claimSpare(ctx context.Context) *httpConn {
 	p := t.spares.Load()
 	t.mu.Lock()
 	if p == nil || len(p.dials) == 0 {
 		t.mu.Unlock()
 		return nil
 	}
-	result := p.dials[0]
+	d := p.dials[0]
 	p.dials = p.dials[1:]
 	t.mu.Unlock()
-	return <-result
+	defer context.AfterFunc(ctx, d.cancel)()
+	return <-d.result
+}
+
+// cancelSpares ends the dials that no request has claimed. t.mu must be held.
+func (t *syncTransport) cancelSpares() {
+	if p := t.spares.Load(); p != nil {
+		for _, d := range p.dials {
+			d.cancel()
+		}
+	}
 }
 
 // watchIdle replaces an idle connection as soon as the origin closes it. The read also consumes the session tickets

@@ -156,7 +156,7 @@ func (t *syncTransport) runDial(ctx context.Context, d *pendingDial) {
 	defer proxy.Recover(t.log, proxy.ScopeHTTP, func(err error) { d.failed <- err })
 	defer t.setPending(d, false)
 	defer d.cancel()
-	c := t.claimSpare()
+	c := t.claimSpare(ctx)
 	if c == nil {
 		nc, err := t.dial(ctx)
 		if err != nil {
@@ -252,6 +252,7 @@ func (t *syncTransport) CloseIdleConnections() {
 			d.cancel()
 		}
 	}
+	t.cancelSpares()
 	idle := t.idle
 	t.idle, t.unused = nil, true
 	t.mu.Unlock()
