@@ -70,6 +70,7 @@ func TestFeatures(t *testing.T) {
 func TestViewerLimit(t *testing.T) {
 	forEachKind(t, []string{"-admission.per-stream=2"}, func(t *testing.T, streams []stream) {
 		for _, s := range streams {
+			s.token = newToken(t, s.host, s.path(), false)
 			proxytest.WaitFor(t, "a viewer to be admitted", func() bool {
 				res := open(t, s.url(".ts"))
 				t.Cleanup(func() { res.Body.Close() })
