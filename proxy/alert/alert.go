@@ -82,7 +82,7 @@ type incident struct {
 type Registry struct {
 	Log *zap.Logger // may be nil
 
-	announced map[key]Alert // used only by Announce
+	announced map[key]Alert // used only by Publish
 
 	mu        sync.Mutex
 	sources   []Source
@@ -156,9 +156,9 @@ func (r *Registry) List() (all []Alert) {
 	return all
 }
 
-// Announce publishes an event for each alert that has come or gone since the last call, and returns the current
+// Publish sends an event for each alert that has come or gone since the last call, and returns the current
 // alerts. Only one goroutine may call it.
-func (r *Registry) Announce(events *event.Log) []Alert {
+func (r *Registry) Publish(events *event.Log) []Alert {
 	all, current := r.List(), map[key]Alert{}
 	for _, a := range all {
 		if !a.HasOwnEvent {

@@ -20,7 +20,7 @@ func TestEventsFollowTheAlerts(t *testing.T) {
 		t.Helper()
 		current = alerts
 		events := event.NewLog()
-		n := len(r.Announce(events))
+		n := len(r.Publish(events))
 		var got event.Type
 		for _, e := range events.Recent() {
 			got += e.Type

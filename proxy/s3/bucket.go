@@ -137,10 +137,7 @@ func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*ht
 		b.errors.end(signed.URL.Path)
 		return res, nil
 	}
-	code := readErrorCode(res.Body)
-	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
-	res.Header.Set("Content-Length", "0")
-	res.Header.Del("Content-Encoding")
+	code := takeErrorCode(res)
 	if r := b.rejectionOf(res.StatusCode, code); r != nil {
 		return nil, r
 	}
@@ -156,6 +153,15 @@ func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*ht
 		b.errors.end("")
 	}
 	return res, nil
+}
+
+// takeErrorCode removes the body of an error, and returns its code.
+func takeErrorCode(res *http.Response) string {
+	code := readErrorCode(res.Body)
+	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
+	res.Header.Set("Content-Length", "0")
+	res.Header.Del("Content-Encoding")
+	return code
 }
 
 // isRejection reports whether an error status may be about the edge's keys or settings, and not about the object.

@@ -86,7 +86,7 @@ func (s *Server) Run(ctx context.Context) {
 		if !proxy.Sleep(ctx, sampleInterval) {
 			return
 		}
-		s.alerts.set(s.states.Alerts.Announce(s.states.Events))
+		s.alerts.set(s.states.Alerts.Publish(s.states.Events))
 	}
 }
 
