@@ -51,6 +51,7 @@ const StatusClosed = 499
 // the refusal is no failure.
 type GuessError string
 
+// Error returns the cause of the refusal.
 func (e GuessError) Error() string { return string(e) }
 
 // A Record describes a request or a session.

@@ -54,6 +54,7 @@ func (id RequestID) AppendTo(b []byte) []byte {
 	return hex.AppendEncode(b, id.random[:])
 }
 
+// String returns the ID in the form that AppendTo writes.
 func (id RequestID) String() string { return string(id.AppendTo(make([]byte, 0, maxID))) }
 
 // A Trace is the part of a Record that goes upstream with a request, and collects what happens there. A fill may use it

@@ -185,6 +185,7 @@ func (a *Argument) Set(s string) error {
 	return nil
 }
 
+// String implements flag.Value.
 func (a *Argument) String() string { return string(*a) }
 
 func isArgument(f *flag.Flag) bool {
