@@ -35,7 +35,7 @@ const (
 // pause. Only one goroutine at a time may call Reset, Expect and Observe. The other methods are safe for concurrent
 // use.
 type StallDetector struct {
-	Paced bool // the source sends in real time, not in bursts; set before use
+	Paced bool // the source sends in real time, not in bursts; only the caller of Observe may change it
 
 	first, last moment.Time  // arrival times from the current source; zero before any packet
 	typicalGap  atomic.Int64 // in nanoseconds

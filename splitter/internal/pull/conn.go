@@ -58,6 +58,7 @@ type upstreamSession struct {
 
 	mu      sync.Mutex // held while media is passed to the flow
 	isMuted bool       // another connection has replaced this one
+	pace    paceMeter  // of the first track
 
 	stop  context.CancelFunc // stops Source.Run
 	ended chan struct{}      // closed when Source.Run has returned; nil while it has not started
@@ -334,6 +335,9 @@ func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 		return
 	}
 	s.notePacket(track, now)
+	if track == 0 && !s.sup.stall.Paced {
+		s.sup.stall.Paced = s.pace.observe(pkt, s.sdp.Media[0].ClockRate, now)
+	}
 	s.sup.stall.Observe(now)
 	if track != s.tsTrack {
 		s.flow.Packet(track, pkt, now)

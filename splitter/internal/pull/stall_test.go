@@ -2,6 +2,7 @@ package pull
 
 import (
 	"context"
+	"encoding/binary"
 	"errors"
 	"io"
 	"testing"
@@ -54,6 +55,36 @@ func TestEarlierPauseDoesNotDelayAFailover(t *testing.T) {
 		if want := time.Second + stallCheckInterval; silence != want {
 			t.Errorf("25 s after a pause of %v, a hung source is left after %v, want %v", pause, silence, want)
 		}
+	}
+}
+
+// A source that hangs soon after its first viewer has come is left as quickly as later, unless it sends in bursts.
+func TestStallOfANewPull(t *testing.T) {
+	const frame = 200 * time.Millisecond
+	for _, c := range []struct {
+		name           string
+		cached, frames int // at once, and in all
+		gap, want      time.Duration
+	}{
+		{"real time", 1, 12, frame, time.Second},
+		{"real time for a moment", 1, 3, frame, time.Second},
+		{"real time after a cached GOP", 10, 15, frame, time.Second},
+		{"a burst on a narrow link", 1, 20, frame / 2, 5 * time.Second},
+	} {
+		conn, now := newIdleConnection(t), time.Now()
+		conn.sup, conn.hasAlternative = newTestSupervisor(&fakeOrigins{}), func() bool { return true }
+		conn.flow, conn.tsTrack = flow.NewFanoutPool(0, 0).New(conn.sdp), -1
+		for i := range c.frames {
+			if i >= c.cached {
+				now = now.Add(c.gap)
+			}
+			pkt := binary.BigEndian.AppendUint32([]byte{0x80, 96, 0, byte(i)}, uint32(i)*18000)
+			conn.Packet(0, append(pkt, 0, 0, 0, 1, 0x41, 0), now)
+		}
+		if conn.checkStall(now, now.Add(c.want)) != nil || conn.checkStall(now, now.Add(c.want+frame)) == nil {
+			t.Errorf("%s: the source is not left after %v", c.name, c.want)
+		}
+		conn.flow.End(now)
 	}
 }
 
