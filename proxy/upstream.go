@@ -45,7 +45,8 @@ type DialRequest struct {
 	AnySource bool
 	// Publish selects the RTMP origin that is to receive the stream. It needs Direct.
 	Publish bool
-	// Prefer recognizes the name of the origin that a publisher returns to if it is usable. It may be nil.
+	// Prefer recognizes the name of the origin that a publisher returns to if it is usable. For a pull, it is the
+	// origin to which the stream is forwarded. It may be nil.
 	Prefer func(origin string) bool
 	// HTTP selects an HTTP origin, for the pull of an endless response.
 	HTTP bool

@@ -176,7 +176,7 @@ func TestTargetURL(t *testing.T) {
 	f := func(base, path, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		l := b.dialer.newLink(nil, nil, b.table.all()[0], path)
+		l := b.dialer.newLink(nil, nil, b.table.all()[0], &selectionCriteria{path: path})
 		if got := l.URL.String(); got != want {
 			t.Errorf("%s requested %s: %s, want %s", base, path, got, want)
 		}
@@ -199,7 +199,7 @@ func TestTLS(t *testing.T) {
 	f := func(base, want string) {
 		t.Helper()
 		b := balancer(t, "-origin", base)
-		cfg := b.dialer.newLink(nil, nil, b.table.all()[0], "/").TLS
+		cfg := b.dialer.newLink(nil, nil, b.table.all()[0], &selectionCriteria{path: "/"}).TLS
 		if cfg == nil || cfg.ServerName != want || cfg.MinVersion != tls.VersionTLS12 || cfg.InsecureSkipVerify {
 			t.Errorf("%s: TLS = %+v, want server %q, at least 1.2", base, cfg, want)
 		}

@@ -43,7 +43,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		b.hintAtGroups(w.Path, err)
 		return nil, err
 	}
-	link, errs := b.dialer.dialAny(ctx, all, w.Path)
+	link, errs := b.dialer.dialAny(ctx, all, &q)
 	if link == nil && len(errs) > 0 && ctx.Err() == nil && w.Origin == "" {
 		q := q
 		q.avoid = slices.Clone(q.avoid)
@@ -52,7 +52,7 @@ func (b *Balancer) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 		}
 		if rest, err := b.dialer.candidates(q); err == nil {
 			var more []error
-			link, more = b.dialer.dialAny(ctx, rest, w.Path)
+			link, more = b.dialer.dialAny(ctx, rest, &q)
 			errs = append(errs, more...)
 		}
 	}
@@ -79,6 +79,7 @@ func (b *Balancer) criteriaFor(w proxy.DialRequest) selectionCriteria {
 		q.protocol, q.stickyKey, q.prefer = httpProtocol, b.router.streams.StreamKey(w.Path), b.table.streaming(w.Path)
 	case w.AnySource:
 		q.protocol = anyLive
+		b.table.placePull(&q, w.Prefer)
 	}
 	return q
 }
@@ -99,6 +100,24 @@ func (t *originTable) placePublisher(q *selectionCriteria, isLast func(origin st
 		if !o.IsBackup() && isLast(o.name) {
 			q.prefer = o.name
 		}
+	}
+}
+
+// placePull leads a pull to the origin to which its stream is forwarded. hasStream may be nil.
+func (t *originTable) placePull(q *selectionCriteria, hasStream func(origin string) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.pool(q.protocol, q.path)
+	if p == nil || hasStream == nil {
+		return
+	}
+	for _, o := range p.origins {
+		if hasStream(o.name) {
+			q.forwardedTo = o.name
+		}
+	}
+	if !p.isMixed { // otherwise RTSP comes first
+		q.prefer = q.forwardedTo
 	}
 }
 
@@ -125,6 +144,7 @@ const fallbackDelay = 1500 * time.Millisecond
 type dialRace struct {
 	dialer    *dialer
 	ctx       context.Context
+	q         *selectionCriteria
 	remaining []*origin // not dialed yet
 	pending   int       // dials in progress
 	done      chan dialResult
@@ -140,9 +160,9 @@ type dialResult struct {
 
 // dialAny returns a link to the first origin that connects, or nil if none does. Dials that lose the race continue in
 // the background, so that their results update the origins' health.
-func (d *dialer) dialAny(ctx context.Context, all []*origin, path string) (link *proxy.Link, errs []error) {
+func (d *dialer) dialAny(ctx context.Context, all []*origin, q *selectionCriteria) (link *proxy.Link, errs []error) {
 	dials, cancel := withDeadlineOnly(ctx)
-	r := &dialRace{dialer: d, ctx: dials, remaining: all, done: make(chan dialResult, len(all))}
+	r := &dialRace{dialer: d, ctx: dials, q: q, remaining: all, done: make(chan dialResult, len(all))}
 	defer func() {
 		if r.pending == 0 {
 			cancel()
@@ -165,7 +185,7 @@ func (d *dialer) dialAny(ctx context.Context, all []*origin, path string) (link 
 			r.pending--
 			if f.err == nil {
 				conn, _ := f.c.(*net.TCPConn)
-				return d.newLink(conn, f.release, f.o, path), nil
+				return d.newLink(conn, f.release, f.o, q), nil
 			}
 			f.release()
 			errs = append(errs, f.err)
@@ -190,7 +210,7 @@ func (r *dialRace) start(first bool) bool {
 	for len(r.remaining) > 0 {
 		o := r.remaining[0]
 		r.remaining = r.remaining[1:]
-		release, ok := o.tryAcquire(first)
+		release, ok := o.tryAcquire(r.q, first)
 		first = false
 		if !ok {
 			continue // it has reached its session limit in the meantime
@@ -237,6 +257,7 @@ type originConn struct {
 	meter        *outcome.OriginMeter
 	release      func()
 	opened       time.Time
+	isPublisher  bool
 	lastMedia    moment.Time // set by the user of the link
 }
 
@@ -256,8 +277,9 @@ func (c *originConn) Close() error {
 	return c.TCPConn.Close()
 }
 
-func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path string) *proxy.Link {
+func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, q *selectionCriteria) *proxy.Link {
 	c := &originConn{TCPConn: conn, o: o, meter: d.recorder.metrics.meterOf(o), release: release, opened: time.Now()}
+	c.isPublisher = q.isPublisher()
 	fail := func(err error) { d.recorder.recordSessionFailure(o, c, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)
@@ -266,8 +288,8 @@ func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, path stri
 	}
 	return &proxy.Link{
 		Conn:   c,
-		Leave:  o.linkOpened(c, path),
-		URL:    o.targetOf(path),
+		Leave:  o.linkOpened(c, q.path),
+		URL:    o.targetOf(q.path),
 		Header: o.Header,
 		TLS:    o.resumingTLS(),
 		Origin: o.name,

@@ -132,7 +132,7 @@ func (p *pool) hasAlternative(excluded []string, accept func(*origin) bool) bool
 	for _, o := range p.origins {
 		if slices.Contains(excluded, o.name) {
 			unknown = slices.DeleteFunc(unknown, func(name string) bool { return name == o.name })
-		} else if accept(o) && !o.isFull(time.Now()) {
+		} else if now := time.Now(); accept(o) && (!o.isFull(now) || o.takesEncoders(now)) {
 			n++
 		}
 	}

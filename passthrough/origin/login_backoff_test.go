@@ -122,7 +122,7 @@ func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 		o := b.table.all()[0]
 		for range 60 {
 			time.Sleep(10 * time.Second)
-			link := b.dialer.newLink(nil, o.acquire(), o, "/cam")
+			link := b.dialer.newLink(nil, o.acquire(), o, &selectionCriteria{path: "/cam"})
 			link.Fail(&proxy.Refusal{Reason: proxy.OriginRefused})
 			time.Sleep(time.Second)
 			link.Close()

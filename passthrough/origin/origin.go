@@ -53,6 +53,7 @@ type originState struct {
 	since        time.Time      // time of the last change of health state
 	logged       string         // health state that was last logged
 	sessions     int
+	publishers   int           // those of the sessions that forward an encoder
 	reserved     int           // sessions that selected this origin but have not started
 	reservedAt   time.Time     // time of the last reservation
 	connectTime  time.Duration // the shortest so far; 0 before the first
@@ -129,36 +130,42 @@ func (o *origin) targetOf(path string) *url.URL {
 func (o *origin) acquire() (release func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.acquireLocked()
+	return o.acquireLocked(false)
 }
 
 // tryAcquire is like acquire, but fails if the origin is at its session limit. first is true if originTable.candidates
 // ranked o first and so reserved a session on it; the limit is then not checked.
-func (o *origin) tryAcquire(first bool) (release func(), ok bool) {
+func (o *origin) tryAcquire(q *selectionCriteria, first bool) (release func(), ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if !first {
-		if o.isFull(time.Now()) {
+		if o.isFullFor(q, time.Now()) {
 			return nil, false
 		}
 		o.reserved++ // acquireLocked consumes a reservation, which must not be another caller's
 	}
-	return o.acquireLocked(), true
+	return o.acquireLocked(q.isPublisher()), true
 }
 
 // acquireLocked turns a reservation into a session. o.mu must be held.
-func (o *origin) acquireLocked() (release func()) {
+func (o *origin) acquireLocked(isPublisher bool) (release func()) {
 	o.sessions++
+	if isPublisher {
+		o.publishers++
+	}
 	o.agent.opened++
 	o.reserved = max(0, o.reserved-1)
 	var once sync.Once
-	return func() { once.Do(o.release) }
+	return func() { once.Do(func() { o.release(isPublisher) }) }
 }
 
-func (o *origin) release() {
+func (o *origin) release(isPublisher bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.sessions--
+	if isPublisher {
+		o.publishers--
+	}
 	o.agent.opened = max(0, o.agent.opened-1)
 }
 
@@ -179,19 +186,46 @@ func (o *origin) load(now time.Time) int {
 
 // isFull reports whether the origin has reached this edge's session limit, or the capacity across all edges that its
 // agent reports. o.mu must be held.
-func (o *origin) isFull(now time.Time) bool { return o.isNearlyFull(now, 0) }
+func (o *origin) isFull(now time.Time) bool { return o.isFullFor(&selectionCriteria{}, now) }
 
-// isNearlyFull is isFull with a number of places kept free.
-func (o *origin) isNearlyFull(now time.Time, headroom int) bool {
-	own := o.load(now)
-	if o.Max > 0 && own+headroom >= o.Max {
+// isFullFor is isFull for a particular request.
+func (o *origin) isFullFor(q *selectionCriteria, now time.Time) bool {
+	all := o.load(now)
+	if o.Max > 0 && o.competitorsOf(q)+q.headroom >= o.Max {
 		return true
 	}
-	all := own
 	if n, ok := o.agent.load(); ok {
 		all = n + o.reserved
 	}
-	return o.agent.capacity > 0 && all+headroom >= o.agent.capacity
+	return o.agent.capacity > 0 && all+q.headroom >= o.agent.capacity
+}
+
+// competitorsOf returns the sessions that count toward the option max for q. Encoders and pulls are limited separately,
+// so that neither locks the other out. The first pull of a forwarded stream always has room, because one edge may have
+// to pull what several have admitted. o.mu must be held.
+func (o *origin) competitorsOf(q *selectionCriteria) int {
+	switch {
+	case q.isPublisher():
+		return o.publishers + o.reserved
+	case q.forwardedTo == o.name && !o.isPulled(q.path):
+		return 0
+	}
+	return o.sessions - o.publishers + o.reserved
+}
+
+func (o *origin) isPulled(path string) bool {
+	for c, l := range o.links {
+		if l.path == path && !c.isPublisher {
+			return true
+		}
+	}
+	return false
+}
+
+// takesEncoders reports whether o is an RTMP -origin with room for another encoder. o.mu must be held.
+func (o *origin) takesEncoders(now time.Time) bool {
+	isRTMP := o.Source == "" && protocolOf(o.Entry) == rtmpProtocol
+	return isRTMP && !o.isFullFor(&selectionCriteria{protocol: rtmpProtocol}, now)
 }
 
 // isAtLimit is isFull for a caller that does not hold o.mu.

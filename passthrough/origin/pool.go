@@ -61,12 +61,15 @@ type selectionCriteria struct {
 	origin       string          // name or host:port of the required origin; empty for any
 	avoid        []string        // names to exclude; ignored if origin is set
 	prefer       string          // name of an origin to put first if it is usable
+	forwardedTo  string          // for a pull: name of the origin to which an edge sends the stream; empty if none does
 	yieldsToRank bool            // prefer does not apply to a backup or demoted origin while a better one is usable
 	location     search.Location // which origins have the stream
 	isUnknown    bool            // no origin has served it yet
 	isStream     bool            // it is a stream or manifest, rather than a file
 	dryRun       bool            // make no reservation, and do not advance the round robin
 }
+
+func (q *selectionCriteria) isPublisher() bool { return q.protocol == rtmpProtocol }
 
 // maxLastResort limits the down or ejected origins that one request tries.
 const maxLastResort = 2
@@ -183,7 +186,7 @@ func compareRank(x, y originCandidate) int {
 // sort orders candidates by the balancing strategy, best first. t.mu must be held.
 func (t *originTable) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	switch {
-	case q.stickyKey != "" && q.protocol == rtmpProtocol:
+	case q.stickyKey != "" && q.isPublisher():
 		rendezvousAbove(cs, q.stickyKey, publisherLoadFloor)
 	case q.stickyKey != "":
 		rendezvous(cs, q.stickyKey)
@@ -237,17 +240,17 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		}
 		o.health.EndEjection(now)
 		switch load := o.load(now); {
-		// a request for a specific origin may still reach it while it drains
-		case o.agent.isDraining() && q.origin == "":
+		// an origin that drains still gets the requests that name it, and the pulls of streams that have not left
+		case o.agent.isDraining() && q.origin == "" && o.name != q.forwardedTo:
 			if p.protocol == httpProtocol {
 				set.draining = append(set.draining, o)
 			}
-		case o.isNearlyFull(now, q.headroom):
+		case o.isFullFor(&q, now):
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
 		case o.isUsable() && o.isFlooded(p, q):
 			set.flooded = append(set.flooded, o)
-		case o.isUsable():
+		case o.isUsable(), o.name == q.forwardedTo && o.health.Usable():
 			set.add(o, float64(o.Weight)*o.health.WeightFactor(now, slowStart), load)
 		case o.health.Down || o.agent.unhealthy:
 			set.down = append(set.down, o)

@@ -179,11 +179,11 @@ func TestFallbackKeepsReservation(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []bool{true, false} {
-		if _, ok := all[0].tryAcquire(false); ok != want {
+		if _, ok := all[0].tryAcquire(&selectionCriteria{}, false); ok != want {
 			t.Errorf("two slots, one reserved: %v, want %v", ok, want)
 		}
 	}
-	if _, ok := all[0].tryAcquire(true); !ok {
+	if _, ok := all[0].tryAcquire(&selectionCriteria{}, true); !ok {
 		t.Error("the reservation is lost")
 	}
 }

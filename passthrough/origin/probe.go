@@ -13,6 +13,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
+	"weir/proxy/search"
 )
 
 // probed returns the origins of s that need health checks.
@@ -170,6 +171,11 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		err = fmt.Errorf("no response to the %s probe within %v", o.checker.Kind, m.opts.Timeout)
+	}
+	isTurnedAway := dialed && protocolOf(o.Entry) == rtmpProtocol && search.OfRTMPHandshake(err) == search.Full
+	if isTurnedAway && o.deliversBeside(nil) {
+		m.recorder.markFull(o, m.opts.Check*6/5) // until the next probe
+		err = nil
 	}
 	m.recorder.recordProbe(o, err, dialed, time.Since(began))
 	switch {

@@ -437,7 +437,7 @@ func TestDeliveringSourceIsNotProbed(t *testing.T) {
 		const addr = "192.0.2.7:554"
 		n.kill(addr, true)
 		time.Sleep(time.Minute)
-		link := b.dialer.newLink(nil, func() {}, b.table.all()[0], "/cam")
+		link := b.dialer.newLink(nil, func() {}, b.table.all()[0], &selectionCriteria{path: "/cam"})
 		defer link.Close()
 		n.gaps(addr)
 		time.Sleep(2 * time.Second) // the handshake
@@ -460,7 +460,7 @@ func TestServerOfDeliveringBackupIsNotProbed(t *testing.T) {
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		const same, other = "192.0.2.7:554", "192.0.2.8:554"
 		time.Sleep(time.Minute)
-		link := b.dialer.newLink(nil, func() {}, b.table.all()[1], "/cam")
+		link := b.dialer.newLink(nil, func() {}, b.table.all()[1], &selectionCriteria{path: "/cam"})
 		defer link.Close()
 		n.gaps(same)
 		n.gaps(other)

@@ -28,7 +28,7 @@ func (t *originTable) searchFor(q selectionCriteria) *search.Search {
 	t.mu.Lock()
 	p := t.pool(q.protocol, q.path)
 	t.mu.Unlock()
-	isOpen := q.origin == "" && q.protocol != rtmpProtocol
+	isOpen := q.origin == "" && !q.isPublisher()
 	if p == nil || p.source || !isOpen {
 		return nil
 	}
@@ -76,7 +76,7 @@ func (b *Balancer) OverlapOf(r *http.Request, stream string) search.Overlap {
 
 // locate adds to q what s knows about its resource.
 func (q *selectionCriteria) locate(s *search.Search) {
-	q.location, q.isUnknown = s.Location, s.IsUnknown()
+	q.location, q.isUnknown = s.Location, s.IsUnknown() && q.forwardedTo == ""
 	q.isStream = s.Resource.Kind == search.Stream || s.Resource.Kind == search.Manifest
 }
 
@@ -158,16 +158,20 @@ func (s *searchPool) named(name string) *origin {
 
 // MarkFull implements [search.Pool].
 func (s *searchPool) MarkFull(name string, d time.Duration) {
-	o, now := s.named(name), time.Now()
-	if o == nil {
-		return
+	if o := s.named(name); o != nil {
+		s.recorder.markFull(o, d)
 	}
+}
+
+// markFull makes o the last choice for the given time.
+func (r *healthRecorder) markFull(o *origin, d time.Duration) {
+	now := time.Now()
 	o.mu.Lock()
 	isNews := now.Sub(o.refusesUntil) > fullLogInterval
 	o.refusesUntil = now.Add(d)
 	o.mu.Unlock()
 	if isNews {
-		s.recorder.log.Warn("origin is full; preferring others", zap.String("origin", name))
+		r.log.Warn("origin is full; preferring others", zap.String("origin", o.name))
 	}
 }
 
@@ -236,7 +240,7 @@ func (o *origin) streamsAt(requested []string) []string {
 		paths[path] = true
 	}
 	for c, l := range o.links {
-		if !c.lastMedia.Load().IsZero() {
+		if !c.lastMedia.Load().IsZero() && !c.isPublisher { // whose name may be its key
 			paths[l.path] = true
 		}
 	}

@@ -123,7 +123,8 @@ func (b *Balancer) status(o *origin) OriginStatus {
 		Probe: probe, Probes: o.probes, ProbeFailures: o.probeFails,
 		LastProbeAt: o.probedAt, LastProbe: o.probeDuration.Seconds(),
 	}
-	s.Full = o.Source == "" && (o.isFull(time.Now()) || o.isRefusing(time.Now()))
+	isAtLimit := o.isFull(time.Now()) || o.publishers > 0 && !o.takesEncoders(time.Now())
+	s.Full = o.Source == "" && (isAtLimit || o.isRefusing(time.Now()))
 	if !o.health.Usable() {
 		s.Reason = o.downReason
 	}

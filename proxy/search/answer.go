@@ -1,6 +1,9 @@
 package search
 
 import (
+	"errors"
+	"io"
+	"net"
 	"net/http"
 	"strconv"
 	"strings"
@@ -69,6 +72,17 @@ func OfHTTP(res *http.Response) Answer {
 		verdict = Lacks
 	}
 	return newAnswer(verdict, status, ParseRetryAfter(res.Header.Get("Retry-After")))
+}
+
+// OfRTMPHandshake classifies the error of a handshake on an established connection. At max_connections, nginx-rtmp and
+// SRS close it. So does a TCP proxy whose server is dead, so Full needs other signs of life.
+func OfRTMPHandshake(err error) Verdict {
+	op, isSocketError := errors.AsType[*net.OpError](err)
+	isReset := isSocketError && !op.Timeout()
+	if isReset || errors.Is(err, io.EOF) {
+		return Full
+	}
+	return Broken
 }
 
 // isObjectStoreError reports whether an error response comes from S3, or is XML like those of other object stores.
