@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"sync/atomic"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/rtspclient"
@@ -23,6 +24,8 @@ var (
 	// ErrRetryOverTCP is the error of HandshakeSource.Setup if only a new connection can fall back to TCP.
 	ErrRetryOverTCP = errors.New("the origin set up another transport than requested")
 
+	// ErrHandshake is wrapped when an RTMP server fails before it has learned what the client wants.
+	ErrHandshake = errors.New("RTMP handshake")
 	// ErrNotSent is wrapped when an RTMP origin neither refuses a stream nor sends it.
 	ErrNotSent = errors.New("the origin does not send the stream")
 	// ErrNoMedia is wrapped when a source sends nothing in time.
@@ -91,12 +94,23 @@ func AnswerOf(err error) search.Answer {
 		return search.Answer{Verdict: search.Refuses, IsLogin: true}
 	case isResponse && reason != proxy.Loop:
 		return search.OfRTSP(res.Method, res.Code, res.RetryAfter)
+	case reason == proxy.Forbidden:
+		return search.Answer{Verdict: search.Refuses}
 	case reason == proxy.Full:
 		return search.Answer{Verdict: search.Full}
 	case source != nil && source.IsStreamOnly, errors.Is(err, ErrNoSupportedTrack):
 		return search.Answer{Verdict: search.Lacks}
 	}
 	return search.Answer{Verdict: search.Broken, Err: err}
+}
+
+// ExplainHandshake returns the refusal of a full origin in place of err, if that is its way to say so. The health
+// checks show whether it is dead instead.
+func ExplainHandshake(origins proxy.Origins, origin string, err error) error {
+	if !errors.Is(err, ErrHandshake) || search.OfRTMPHandshake(err) != search.Full || origins.Gone(origin) {
+		return err
+	}
+	return &proxy.Refusal{Reason: proxy.Full, RetryAfter: 5 * time.Second, Err: err}
 }
 
 // IsLoginRefused reports whether err says that the origin did not accept the edge's credentials.

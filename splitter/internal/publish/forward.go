@@ -15,6 +15,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/moment"
+	"weir/proxy/search"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
@@ -23,6 +24,8 @@ import (
 const (
 	// redialInterval is the shortest time between two attempts to forward a stream.
 	redialInterval = 500 * time.Millisecond
+	// refusedInterval replaces it while origins refuse a running broadcast, since each attempt calls their hooks.
+	refusedInterval = 2 * time.Second
 	// flushTimeout is how long an origin may take to accept the last frames of an encoder that has left.
 	flushTimeout = time.Second
 )
@@ -78,7 +81,7 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 	h := p.hub
 	h.noteHost(v)
 	target := &push.OriginTarget{
-		Upstream: h.cfg.Upstream, Connect: h.cfg.ConnectOrigin, Placements: h.placements,
+		Upstream: h.cfg.Upstream, Connect: h.cfg.ConnectOrigin, Placements: h.placements, Connections: &h.connections,
 		StreamKey: h.forwardedKey(v), IsTrusted: v.CanWrite, PauseTimeout: h.cfg.Timeout,
 	}
 	login := http.Request{Header: http.Header{"Authorization": {v.Authorization}}} // empty if it was for Weir
@@ -147,7 +150,10 @@ func (w *forwarder) run(s *session, input *live.Feed) error {
 				return proxy.Refused(err)
 			}
 		}
-		if w.target.Origin() == "" {
+		switch {
+		case live.AnswerOf(err).Verdict == search.Refuses:
+			proxy.Sleep(s.running, refusedInterval-time.Since(began))
+		case w.target.Origin() == "":
 			proxy.Sleep(s.running, redialInterval-time.Since(began))
 		}
 	}
@@ -157,7 +163,7 @@ func (w *forwarder) run(s *session, input *live.Feed) error {
 // isReplaced reports whether an origin has accepted the same encoder through another edge. MediaMTX then closes the
 // older connection, and a redial would close the newer one.
 func (w *forwarder) isReplaced(ctx context.Context) bool {
-	return w.isAtOtherEdge() && proxy.Sleep(ctx, gossipDelay) && w.hub.placements.IsHeld(w.target.Placement())
+	return w.isAtOtherEdge() && proxy.Sleep(ctx, gossipDelay) && w.hub.placements.IsAtOtherEdge(w.target.Placement())
 }
 
 // isFinal reports whether another attempt would fail like one with err. If the name is in use, the origin may not have
@@ -220,16 +226,40 @@ func (h *Hub) Forwarded() (all []Forwarded) {
 	return all
 }
 
-// SetForwardedBy replaces what is known of the result of Forwarded in an older process.
+// A placement is the origin of a stream; see push.Placements.
+type placement struct{ path, origin string }
+
+// An olderForwarding holds the encoders that an older process forwards. This process announces them in its place.
+type olderForwarding struct {
+	publishers []stream.Publisher
+	withdraw   map[placement]func()
+}
+
+// SetForwardedBy replaces what is known of the result of Forwarded in an older process. It must not be called
+// concurrently for one process.
 func (h *Hub) SetForwardedBy(process string, all []Forwarded) {
-	var publishers []stream.Publisher
+	h.mu.Lock()
+	before := h.forwardedBy[process].withdraw
+	h.mu.Unlock()
+	now := olderForwarding{withdraw: map[placement]func(){}}
 	for _, f := range all {
-		publishers = append(publishers, f.Publisher)
-		if f.Origin != "" {
-			h.placements.Remember(f.SecretPath, f.Origin)
+		now.publishers = append(now.publishers, f.Publisher)
+		switch at := (placement{f.SecretPath, f.Origin}); {
+		case before[at] != nil:
+			now.withdraw[at] = before[at]
+		case at.origin != "" && now.withdraw[at] == nil:
+			now.withdraw[at] = h.placements.Announce(at.path, at.origin)
+		}
+	}
+	for at, withdraw := range before {
+		if now.withdraw[at] == nil {
+			withdraw()
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.forwardedBy[process] = publishers
+	h.forwardedBy[process] = now
 }
+
+// OriginOf is push.Placements.Current.
+func (h *Hub) OriginOf(k live.StreamKey) func(origin string) bool { return h.placements.Current(k) }

@@ -69,11 +69,12 @@ type Hub struct {
 	// the hub is used.
 	Feeds *live.Registry
 
-	cfg        Config
-	rules      Index
-	directory  proxy.Directory // nil without a cluster
-	metrics    metrics
-	placements *push.Placements
+	cfg         Config
+	rules       Index
+	directory   proxy.Directory // nil without a cluster
+	metrics     metrics
+	placements  *push.Placements
+	connections push.Connections
 
 	fallbacks       *fallbackLimiter
 	fallbackWarning rate.Sometimes
@@ -88,7 +89,7 @@ type Hub struct {
 	selectors map[string]*selector    // the newest of each path
 	lastID    publisherID
 
-	forwardedBy map[string][]stream.Publisher // by older process
+	forwardedBy map[string]olderForwarding // by older process
 }
 
 var _ live.Publishing = (*Hub)(nil)
@@ -98,7 +99,7 @@ func NewHub(cfg Config) *Hub {
 	h := &Hub{
 		cfg: cfg, rules: cfg.Rules.Index(), metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
 		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{}, directory: cfg.Neighbors.Directory,
-		placements: push.NewPlacements(cfg.Neighbors), forwardedBy: map[string][]stream.Publisher{},
+		placements: push.NewPlacements(cfg.Neighbors), forwardedBy: map[string]olderForwarding{},
 	}
 	h.fallbackWarning.Interval = time.Minute
 	h.fallbackPeriods, _ = lru.New[string, fallbackPeriod](maxKnownPaths) // fails only for a size below 1
@@ -401,7 +402,7 @@ func (h *Hub) Publishers(ownOnly bool) (all []stream.Publisher) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	for _, older := range h.forwardedBy {
-		all = append(all, older...)
+		all = append(all, older.publishers...)
 	}
 	slices.SortStableFunc(all, func(a, b stream.Publisher) int { return cmp.Compare(a.Path, b.Path) })
 	return all

@@ -123,7 +123,7 @@ func (p *reconnectSupervisor) dialOnce(
 	if p.exiting != "" {
 		w.Avoid = append(slices.Clip(w.Avoid), p.exiting)
 	}
-	w.HasConnect = p.feed.HasConnect()
+	w.HasConnect, w.Prefer = p.feed.HasConnect(), p.forwardedTo()
 	var link *proxy.Link
 	var err error
 	successor, began := p.feed.Successor(), time.Now()

@@ -32,6 +32,8 @@ type Config struct {
 	Strict           bool          // a replacement source must have the same parameter sets, too
 	// HasAccessRules reports whether the edge may refuse a viewer some paths. It may be nil.
 	HasAccessRules func() bool
+	// OriginOf recognizes the origin to which an edge forwards a stream. It and its result may be nil.
+	OriginOf func(live.StreamKey) func(origin string) bool
 }
 
 // defaultPeerTimeout is how long a peer edge may take to describe a stream that it owns.

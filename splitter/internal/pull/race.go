@@ -58,6 +58,15 @@ func (p *reconnectSupervisor) mayUseRTMP() bool {
 	return ok && !p.feed.IsResponse() && pools.PullsOverRTMP(p.feed.Path)
 }
 
+// forwardedTo recognizes the origin to which an edge forwards the stream. It returns nil if none does, and for a pull
+// that plays, which only dials in order to leave its origin.
+func (p *reconnectSupervisor) forwardedTo() func(origin string) bool {
+	if p.cfg.OriginOf == nil || p.checked == nil && p.feed.State() == live.Up {
+		return nil
+	}
+	return p.cfg.OriginOf(p.feed.StreamKey)
+}
+
 // raceOrigins opens first, which is the balancer's choice, and searches the other origins if necessary. It returns the
 // session that has the stream, or else a closed one and the most telling error.
 func (p *reconnectSupervisor) raceOrigins(
@@ -273,11 +282,8 @@ func (r *originRace) finish() attempt {
 
 // rankOf orders the errors of origins by how telling they are; higher is better.
 func rankOf(err error) int {
-	switch {
-	case redirectTarget(err) != nil:
+	if redirectTarget(err) != nil {
 		return int(search.Served)
-	case proxy.Refused(err).Reason == proxy.Forbidden:
-		return int(search.Refuses)
 	}
 	return int(live.AnswerOf(err).Verdict)
 }

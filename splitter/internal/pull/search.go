@@ -72,7 +72,7 @@ func (p *reconnectSupervisor) openAt(ctx context.Context, origin string, s *sear
 // dialAt returns a session at one origin of the search s, which has yet to be opened.
 func (p *reconnectSupervisor) dialAt(ctx context.Context, origin string, s *search.Search) attempt {
 	link, err := p.feed.Upstream.DialRTSP(ctx, proxy.DialRequest{
-		Path: p.feed.Path, Direct: true, Origin: origin, AnySource: true,
+		Path: p.feed.Path, Direct: true, Origin: origin, AnySource: true, Prefer: p.forwardedTo(),
 	})
 	if err != nil {
 		return attempt{err: proxy.Refused(err)}
@@ -123,6 +123,9 @@ func answerInPlaceOf(err error) search.Answer {
 // forViewers converts the refusal of an -origin to what viewers should get. A rejected login is the edge's problem,
 // unless the edge has sent none, or the origin has checked a key in the viewer's query.
 func (s *upstreamSession) forViewers(err error) error {
+	if s.isRTMPOrigin() {
+		err = live.ExplainHandshake(proxy.OriginsOf(s.sup.feed.Upstream), s.link.Origin, err)
+	}
 	isAnonymous := s.link.URL.User == nil
 	isViewerRefused := isAnonymous || s.sup.feed.OriginQuery() != "" || s.sup.feed.HasCredential()
 	if s.isRTMPOrigin() && live.IsLoginRefused(err) && isViewerRefused {

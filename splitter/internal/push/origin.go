@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/search"
 	"weir/splitter/internal/live"
 )
 
@@ -21,18 +22,19 @@ const (
 	handshakeTimeout = 2 * time.Second
 	// publishTimeout is how long it may then take to accept the stream. nginx-rtmp gives on_publish as long.
 	publishTimeout = 10 * time.Second
-	// refusalTimeout is how long after the first frame a disconnect may be a refusal. Some servers confirm a stream
-	// before they check its key.
-	refusalTimeout = 5 * time.Second
-	// busyTimeout is how long an origin may keep a name for a connection that has broken. SRS takes up to 10 s.
-	busyTimeout = 15 * time.Second
 	// healthInterval is how often a push checks whether its origin counts as dead. Writes to one that hangs succeed
 	// until the socket buffers are full.
 	healthInterval = time.Second
-	// backlogDelay is how long the frames that have piled up in a pause get to arrive.
-	backlogDelay = 200 * time.Millisecond
-	// moveInterval is how often a push tries to leave an origin that drains.
-	moveInterval = 5 * time.Second
+)
+
+// Liveness is what the pings on a connection show.
+type Liveness uint8
+
+// The values of Liveness.
+const (
+	Unknown    Liveness = iota // the origin has answered none
+	Responsive                 // it reads the stream
+	Stalled                    // it has stopped reading
 )
 
 // An OriginSession is the protocol side of one connection to an origin. If the origin rejects the stream with a status,
@@ -40,11 +42,13 @@ const (
 type OriginSession interface {
 	// Publish returns when the origin has accepted the stream.
 	Publish(context.Context) error
+	// Try is like Publish, but also waits for a late refusal. Only Close may follow it.
+	Try(context.Context) error
 	// Send sends a feed from its last keyframe to its end. It calls mustMove between writes. Once that reports true,
 	// it returns ErrMoved before the next keyframe.
 	Send(ctx context.Context, f *live.Feed, p *Push, mustMove func() bool) error
-	// IsStalled reports whether the origin has stopped reading. It may be called during Send.
-	IsStalled() bool
+	// Liveness may be called during Send.
+	Liveness() Liveness
 	Close() error
 }
 
@@ -70,9 +74,10 @@ func Rejection(why proxy.Reason, text string) error {
 // An OriginTarget is the Target whose connections come from the balancer. Only Origin may be called concurrently with
 // its other methods.
 type OriginTarget struct {
-	Upstream   proxy.Upstream
-	Connect    ConnectFunc
-	Placements *Placements
+	Upstream    proxy.Upstream
+	Connect     ConnectFunc
+	Placements  *Placements
+	Connections *Connections
 	// PauseTimeout is the longest pause after which the backlog is sent. After a longer one, pulls have reconnected,
 	// and would take the backlog for live media.
 	PauseTimeout time.Duration
@@ -84,14 +89,31 @@ type OriginTarget struct {
 	current  atomic.Pointer[originConn] // nil between connections
 	withdraw func()                     // its placement
 	failed   string                     // an origin that has just stopped responding, or ""
-	lost     string                     // the last origin that had the stream beyond refusalTimeout
-	lostAt   time.Time
+
+	// The last connections of three kinds. They are zero if there has been none.
+	lost        disconnect // any that an origin had accepted
+	unexplained disconnect // one that the origin may have closed on purpose
+	hung        disconnect // one whose origin has yet to notice its end
 }
 
 // An originConn is a session with its link.
 type originConn struct {
 	OriginSession
 	link *proxy.Link
+
+	began, lastWrite time.Time // of the media
+	resumed          time.Time // when a pause of over minIdleTimeout last ended
+}
+
+// noteWrite returns the pause that precedes a write of media.
+func (c *originConn) noteWrite() (pause time.Duration) {
+	now := time.Now()
+	pause = now.Sub(cmp.Or(c.lastWrite, now))
+	c.lastWrite = now
+	if pause > minIdleTimeout {
+		c.resumed = now
+	}
+	return pause
 }
 
 func (c *originConn) close() {
@@ -102,8 +124,8 @@ func (c *originConn) close() {
 // String implements Target.
 func (*OriginTarget) String() string { return "origin" }
 
-// Placement returns the stream's name in Placements: its path, after the host name if the origin gets that.
-func (t *OriginTarget) Placement() string { return t.StreamKey.Connect().Host + t.Path }
+// Placement returns the stream's name in Placements: see PlacementOf.
+func (t *OriginTarget) Placement() string { return PlacementOf(t.StreamKey) }
 
 // Origin returns the name of the origin that has accepted the stream, or "".
 func (t *OriginTarget) Origin() string {
@@ -118,61 +140,97 @@ func (t *OriginTarget) Open(ctx context.Context) error {
 	if t.current.Load() != nil {
 		return nil
 	}
-	c, err := t.publishAnywhere(ctx, t.failed)
+	avoid := t.Placements.refusing(t.StreamKey)
+	c, err := t.publishAnywhere(ctx, OriginSession.Publish, append(avoid, t.failed)...)
+	if len(avoid) > 0 && err != nil && !errors.Is(err, ErrRejected) {
+		c, err = t.publishAnywhere(ctx, OriginSession.Publish, t.failed)
+	}
 	t.failed = ""
-	t.replace(c)
+	if err == nil {
+		t.adopt(c)
+	}
 	return err
 }
 
-// Close ends the stream at its origin.
-func (t *OriginTarget) Close() { t.replace(nil) }
-
-// replace closes the current connection, and continues with next, which may be nil.
-func (t *OriginTarget) replace(next *originConn) {
-	if old := t.current.Swap(next); old != nil {
-		old.close()
-		t.withdraw()
-	}
-	if next != nil {
-		t.withdraw = t.Placements.announce(t.Placement(), next.link.Origin)
+// adopt makes c the current connection.
+func (t *OriginTarget) adopt(c *originConn) {
+	t.current.Store(c)
+	t.withdraw = t.Placements.Announce(t.Placement(), c.link.Origin)
+	t.Connections.add(c.link.Origin, 1)
+	if c.link.Origin == t.hung.origin {
+		t.hung = disconnect{}
 	}
 }
 
-// publishAnywhere tries the origins other than avoid, until one accepts or rejects the stream.
-func (t *OriginTarget) publishAnywhere(ctx context.Context, avoid string) (*originConn, error) {
-	w := proxy.DialRequest{
-		Path: t.Path, Publish: true, Direct: true, Avoid: []string{avoid},
-		Prefer: t.Placements.matcher(t.Placement()),
+// Close ends the stream at its origin.
+func (t *OriginTarget) Close() {
+	if c := t.current.Swap(nil); c != nil {
+		c.close()
+		t.withdraw()
+		t.Connections.add(c.link.Origin, -1)
 	}
+}
+
+// A publishFunc is OriginSession.Publish or OriginSession.Try.
+type publishFunc func(OriginSession, context.Context) error
+
+// requestFor returns the request for a connection to the named origin, or to any if that is "".
+func (t *OriginTarget) requestFor(origin string) proxy.DialRequest {
+	return proxy.DialRequest{Path: t.Path, Publish: true, Direct: true, Origin: origin}
+}
+
+// publishAnywhere tries the origins other than avoid, until one accepts the stream or its refusal is binding. It
+// returns the most telling error.
+func (t *OriginTarget) publishAnywhere(ctx context.Context, publish publishFunc, avoid ...string) (*originConn, error) {
+	w := t.requestFor("")
+	w.Avoid, w.Prefer = avoid, t.Placements.matcher(t.Placement())
 	var failure error
-	for {
+	for ctx.Err() == nil {
 		link, err := t.Upstream.DialRTSP(ctx, w)
 		if err != nil {
 			return nil, cmp.Or(failure, err)
 		}
-		c, err := t.publishAt(ctx, link)
+		c, err := t.publishAt(ctx, link, publish)
 		if err == nil {
 			return c, nil
 		}
-		failure = fmt.Errorf("origin %s: %w", link.Origin, err)
-		if errors.Is(err, ErrRejected) || ctx.Err() != nil {
-			return nil, failure
+		err = fmt.Errorf("origin %s: %w", link.Origin, t.judgeRefusal(link.Origin, err))
+		if errors.Is(err, ErrRejected) {
+			return nil, err
+		}
+		if failure == nil || live.AnswerOf(err).Verdict >= live.AnswerOf(failure).Verdict {
+			failure = err
 		}
 		w.Avoid = append(w.Avoid, link.Origin)
 	}
+	return nil, cmp.Or(failure, ctx.Err())
+}
+
+// judgeRefusal records an origin's refusal of the key, and returns err. That is no longer a Rejection if the broadcast
+// has been accepted at another origin, because only the key service of this one may be broken.
+func (t *OriginTarget) judgeRefusal(origin string, err error) error {
+	if live.AnswerOf(err).Verdict != search.Refuses {
+		return err
+	}
+	t.Placements.noteRefusal(t.StreamKey, origin)
+	if acceptedBy := cmp.Or(t.Origin(), t.lost.origin); acceptedBy == "" || acceptedBy == origin {
+		return err
+	}
+	detail := proxy.Refused(err).Detail
+	return &proxy.Refusal{Reason: proxy.Forbidden, Detail: detail, Err: errors.New(detail)}
 }
 
 // publishAt closes link if it fails.
-func (t *OriginTarget) publishAt(ctx context.Context, link *proxy.Link) (*originConn, error) {
+func (t *OriginTarget) publishAt(ctx context.Context, link *proxy.Link, publish publishFunc) (*originConn, error) {
 	c, err := t.connect(ctx, link)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, publishTimeout)
 	defer cancel()
-	if err := c.Publish(ctx); err != nil {
+	if err := publish(c, ctx); err != nil {
 		c.close()
-		return nil, t.explainDisconnect(ctx, link.Origin, err)
+		return nil, t.explainRefusal(ctx, link.Origin, err)
 	}
 	return c, nil
 }
@@ -193,9 +251,9 @@ func (t *OriginTarget) connect(ctx context.Context, link *proxy.Link) (*originCo
 	}
 	if err != nil {
 		link.Close()
-		return nil, err
+		return nil, live.ExplainHandshake(proxy.OriginsOf(t.Upstream), link.Origin, err)
 	}
-	return &originConn{session, link}, nil
+	return &originConn{OriginSession: session, link: link}, nil
 }
 
 // urlAt returns the URL of link with the encoder's query and login.
@@ -209,97 +267,88 @@ func (t *OriginTarget) urlAt(link *proxy.Link) *url.URL {
 	return &u
 }
 
-// explainDisconnect returns a Rejection in place of err if the origin still opens sessions. Most servers refuse a key
-// by closing the connection, which looks like a crash.
-func (t *OriginTarget) explainDisconnect(ctx context.Context, origin string, err error) error {
-	if ctx.Err() != nil || errors.As(err, new(*proxy.Refusal)) {
-		return err
-	}
-	w := proxy.DialRequest{Path: t.Path, Publish: true, Direct: true, Origin: origin}
-	link, dialErr := t.Upstream.DialRTSP(ctx, w)
-	if dialErr != nil {
-		return err
-	}
-	c, connectErr := t.connect(ctx, link)
-	if connectErr != nil {
-		return err
-	}
-	c.close()
-	if origin == t.lost && time.Since(t.lostAt) < busyTimeout {
-		return Rejection(proxy.AlreadyPublished, "it may still have the previous connection")
-	}
-	return Rejection(proxy.Forbidden, "it has closed the connection; the key may be wrong, or the name in use")
-}
-
 // Send implements Target for one connection. The next call continues at another origin if necessary.
 func (t *OriginTarget) Send(ctx context.Context, f *live.Feed, p *Push) error {
 	if err := t.Open(ctx); err != nil {
 		return err
 	}
-	origin, began := t.Origin(), time.Now()
-	next, err := t.sendOn(ctx, t.current.Load(), f, p)
-	t.replace(next)
-	isEarly := time.Since(began) < refusalTimeout
-	if !isEarly {
-		t.lost, t.lostAt = origin, time.Now()
+	c := t.current.Load()
+	next, err := t.sendOn(ctx, c, f, p)
+	d := c.describeEnd(err)
+	t.Close()
+	if d.wasAccepted {
+		t.lost = d
+		t.Placements.refusals.Remove(t.StreamKey)
 	}
 	switch {
-	case err == nil, errors.Is(err, ErrMoved):
-		return err
-	case errors.Is(err, errPaused):
-		proxy.Sleep(ctx, backlogDelay)
+	case err == nil:
+		return nil
+	case errors.Is(err, ErrMoved) && next != "":
+		t.move(ctx, d.origin, next)
 		return ErrMoved
-	case next != nil:
+	case errors.Is(err, ErrMoved), errors.Is(err, errPaused):
+		proxy.Sleep(ctx, hookDelay) // the frames that have piled up in a pause arrive meanwhile
 		return ErrMoved
 	case errors.Is(err, errOriginGone), errors.Is(err, os.ErrDeadlineExceeded):
-		t.failed = origin
-	case isEarly:
-		err = t.explainDisconnect(ctx, origin, err)
+		t.failed, t.hung = d.origin, d
+	case d.wasAccepted:
+		err = t.explainEnd(ctx, d, err)
+	default:
+		err = t.judgeRefusal(d.origin, t.explainRefusal(ctx, d.origin, err))
 	}
-	return fmt.Errorf("origin %s: %w", origin, err)
+	return fmt.Errorf("origin %s: %w", d.origin, err)
 }
 
-// sendOn sends f on c. If that origin drains, next is a connection to another one, which has accepted the stream.
-func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, p *Push) (next *originConn, err error) {
+// sendOn sends f on c. next is the origin at which the stream is to be published again, or "".
+func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, p *Push) (next string, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
+	c.began = time.Now()
 	var wg sync.WaitGroup
-	var successor atomic.Pointer[originConn]
-	wg.Go(func() {
-		origins := proxy.OriginsOf(t.Upstream)
-		for proxy.Sleep(ctx, healthInterval) {
-			isGone := c.IsStalled() || origins.Gone(c.link.Origin)
-			if isGone && origins.Others(t.Path, c.link.Origin) {
-				cancel(errOriginGone)
-			}
-		}
-	})
-	wg.Go(func() {
-		defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
-		successor.Store(t.awaitDrain(ctx, c.link, p))
-	})
-	var lastWrite time.Time
+	var trial atomic.Pointer[originConn]
+	var hasRecovered atomic.Bool
+	for _, watch := range []func(){
+		func() { cancel(t.watchHealth(ctx, c)) },
+		func() { trial.Store(t.awaitDrain(ctx, c.link, p)) },
+		func() { hasRecovered.Store(t.awaitRecovery(ctx, t.hung)) },
+	} {
+		wg.Go(func() {
+			defer proxy.Recover(p.Log, proxy.ScopePackager, cancel)
+			watch()
+		})
+	}
 	err = c.Send(ctx, f, p, func() bool {
-		if !lastWrite.IsZero() && time.Since(lastWrite) > t.PauseTimeout {
+		if c.noteWrite() > t.PauseTimeout {
 			cancel(errPaused)
 		}
-		lastWrite = time.Now()
-		return successor.Load() != nil
+		return trial.Load() != nil || hasRecovered.Load()
 	})
 	cancel(nil)
 	wg.Wait()
-	return successor.Load(), err
+	if hasRecovered.Load() {
+		t.hung, next = disconnect{}, c.link.Origin
+	}
+	if to := trial.Load(); to != nil {
+		to.close()
+		next = to.link.Origin
+	}
+	return next, err
 }
 
-// awaitDrain publishes at another origin once that of link drains. It returns nil if ctx is done first.
-func (t *OriginTarget) awaitDrain(ctx context.Context, link *proxy.Link, p *Push) *originConn {
-	for proxy.Wait(ctx, link.Leave) {
-		next, err := t.publishAnywhere(ctx, link.Origin)
-		if err == nil || ctx.Err() != nil {
-			return next
+// watchHealth returns errOriginGone once the stream is better off at another origin, or nil when ctx is done. An origin
+// that answers pings keeps its streams, even if it takes no new connections and so fails its health checks.
+func (t *OriginTarget) watchHealth(ctx context.Context, c *originConn) error {
+	origins := proxy.OriginsOf(t.Upstream)
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, healthInterval) {
+		state := c.Liveness()
+		if state != Stalled {
+			c.link.ObserveMedia(time.Now())
 		}
-		p.Warn(fmt.Errorf("cannot leave origin %s: %w", link.Origin, err))
-		proxy.Sleep(ctx, moveInterval)
+		mayBeGone := state == Unknown && time.Since(c.began) >= healthInterval
+		isGone := state == Stalled || mayBeGone && origins.Gone(c.link.Origin)
+		if isGone && origins.Others(t.Path, c.link.Origin) {
+			return errOriginGone
+		}
 	}
 	return nil
 }

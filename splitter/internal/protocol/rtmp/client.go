@@ -77,20 +77,18 @@ func connect(ctx context.Context, nc net.Conn, e endpoint) (*client, error) {
 	}
 }
 
-var errHandshake = errors.New("RTMP handshake")
-
 func (c *client) open(ctx context.Context, nc net.Conn) error {
 	if len(c.tcURL())+len(c.auth)+len(c.streamName()) > maxURL {
 		return fmt.Errorf("the URL has over %d bytes", maxURL)
 	}
 	nc, err := (&proxy.Link{Conn: nc, TLS: c.tls, Origin: c.host}).Secure(ctx)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errHandshake, err)
+		return fmt.Errorf("%w: %w", live.ErrHandshake, err)
 	}
 	c.conn = newConn(nc, clientChunkSize)
 	defer c.interrupt(ctx)()
 	if _, _, err := handshake.DoClient(c.conn, false, false); err != nil {
-		return fmt.Errorf("%w: %w", errHandshake, cause(ctx, err))
+		return fmt.Errorf("%w: %w", live.ErrHandshake, cause(ctx, err))
 	}
 	if err := c.createStream(withQuery(c.app, c.auth), withQuery(c.tcURL(), c.auth)); err != nil {
 		return fmt.Errorf("RTMP connect: %w", cause(ctx, err))

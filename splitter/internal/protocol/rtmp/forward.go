@@ -35,6 +35,26 @@ func ConnectOrigin(ctx context.Context, l *proxy.Link) (push.OriginSession, erro
 // Publish implements push.OriginSession.
 func (s originSession) Publish(ctx context.Context) error { return asRejection(s.publish(ctx)) }
 
+// Try implements push.OriginSession. A server that confirms a stream before it checks the key answers a ping only after
+// the check. One that ignores pings has pingTimeout to refuse.
+func (s originSession) Try(ctx context.Context) error {
+	if err := s.Publish(ctx); err != nil {
+		return err
+	}
+	waiting, cancel := context.WithTimeout(ctx, pingTimeout)
+	defer cancel()
+	defer s.interrupt(waiting)()
+	replies := mediaReader{conn: s.conn, onCommand: s.handle}
+	err := s.send(0, event(eventPing, 0))
+	for err == nil && s.Liveness() == push.Unknown {
+		_, err = replies.ReadTag()
+	}
+	if waiting.Err() != nil {
+		return ctx.Err()
+	}
+	return asRejection(err)
+}
+
 // Send implements push.OriginSession.
 func (s originSession) Send(ctx context.Context, f *live.Feed, p *push.Push, mustMove func() bool) error {
 	out, err := openPackager(ctx, f, "")
@@ -47,8 +67,8 @@ func (s originSession) Send(ctx context.Context, f *live.Feed, p *push.Push, mus
 	return asRejection(err)
 }
 
-// IsStalled implements push.OriginSession.
-func (s originSession) IsStalled() bool { return s.pings.isOverdue() }
+// Liveness implements push.OriginSession.
+func (s originSession) Liveness() push.Liveness { return s.pings.liveness() }
 
 // asRejection converts an error status of an origin to a push.Rejection. It returns other errors as they are.
 func asRejection(err error) error {
@@ -108,7 +128,12 @@ func (p *pinger) appendIfDue(b []byte) []byte {
 
 func (p *pinger) isPending() bool { return p.sent.Load().After(p.answered.Load()) }
 
-// isOverdue is never true for a server that ignores pings.
-func (p *pinger) isOverdue() bool {
-	return !p.answered.Load().IsZero() && p.isPending() && time.Since(p.sent.Load()) > pingTimeout
+func (p *pinger) liveness() push.Liveness {
+	switch {
+	case p.answered.Load().IsZero():
+		return push.Unknown
+	case p.isPending() && time.Since(p.sent.Load()) > pingTimeout:
+		return push.Stalled
+	}
+	return push.Responsive
 }

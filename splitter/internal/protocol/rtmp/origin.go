@@ -60,7 +60,7 @@ func originError(l *proxy.Link, err error) error {
 	}
 	_, isReset := errors.AsType[*net.OpError](err)
 	isClosed := isReset || errors.Is(err, io.EOF)
-	if isClosed && !errors.Is(err, errHandshake) {
+	if isClosed && !errors.Is(err, live.ErrHandshake) {
 		return notFound(err)
 	}
 	return err
