@@ -81,6 +81,8 @@ type Options struct {
 	Strict bool
 	// Ignore lists the query parameters that do not distinguish streams, separated by commas.
 	Ignore string // default: the value of -cache.ignore-query
+	// earlyTimeout is how long an RTMP or FLV viewer waits for a stream to start at an RTMP origin.
+	earlyTimeout time.Duration
 	// lacksRelay reports that no later mode relays RTSP sessions.
 	lacksRelay bool
 	// rules is the value of -rule, or nil.
@@ -161,6 +163,8 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 		"how long a stream is still pulled after its last viewer has left")
 	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
 		"how long viewers stay connected while their source is down")
+	fs.DurationVar(&o.earlyTimeout, "splitter.early-timeout", time.Minute,
+		"how long an RTMP or FLV viewer waits for a stream to start at an RTMP origin; 0 refuses it like other viewers")
 	fs.DurationVar(&o.Failback, "splitter.failback", 30*time.Second,
 		"how long a preferred URL, publisher or rendition must deliver media before the stream returns to "+
 			"it from a backup. 0 stays with the backup while it works")
@@ -296,6 +300,9 @@ func (o *Options) validate(protocols *protocol.Flags) error {
 	}
 	if o.AudioConversions < -1 {
 		bad("-splitter.audio-conversions", o.AudioConversions, "-1 or more")
+	}
+	if o.earlyTimeout < 0 {
+		bad("-splitter.early-timeout", o.earlyTimeout, "0 or more")
 	}
 	if o.Wait < 0 {
 		bad("-splitter.reconnect-timeout", o.Wait, "0 or more")

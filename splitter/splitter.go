@@ -114,7 +114,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Neighbors: env.Neighbors, Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0, Rules: env.Rules.Load,
-		PlayerQuery: web.PlayerParameters,
+		PlayerQuery: web.PlayerParameters, Timeout: o.Timeout, EarlyTimeout: o.earlyTimeout,
 	}
 	s.listing = publish.NewListing(env.Publishers, env.Peers)
 	router := web.Config{

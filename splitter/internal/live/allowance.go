@@ -29,13 +29,14 @@ var (
 
 // preAdmissionLimits bound the work that clients can cause before they hold a viewer slot. Each kind of work has its
 // own, so that a scan of silent multicast groups does not keep viewers from a camera.
-type preAdmissionLimits struct{ pulls, groups, vod, checks preAdmissionQuota }
+type preAdmissionLimits struct{ pulls, groups, vod, checks, waits preAdmissionQuota }
 
 func newAllowances() *preAdmissionLimits {
 	return &preAdmissionLimits{
 		pulls:  preAdmissionQuota{perClient: 48, perNode: 256},
 		groups: preAdmissionQuota{perClient: 16, perNode: 48},
 		checks: preAdmissionQuota{perClient: 48, perNode: 256},
+		waits:  preAdmissionQuota{perClient: 24, perNode: 128}, // these are pulls too, and leave half for live streams
 		vod:    preAdmissionQuota{perClient: 48, perNode: 256},
 	}
 }

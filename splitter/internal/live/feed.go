@@ -53,6 +53,7 @@ type Feed struct {
 	err         error         // why the feed could not be opened
 	silent      chan struct{} // see NoteSilence
 	isAwaited   atomic.Bool   // likewise
+	isSilent    atomic.Bool   // see SetSilent
 	ladder      atomic.Pointer[Ladder]
 	demand      [len(extraKinds)]atomic.Int32 // see UseTracks
 	variants    [MaxRenditions]atomic.Int32   // see UseVariant

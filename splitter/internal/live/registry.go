@@ -50,6 +50,9 @@ type RegistryConfig struct {
 
 	Neighbors proxy.Neighbors // of the feeds that are pulled from Upstream
 
+	Timeout      time.Duration // how long a request waits for silent origins
+	EarlyTimeout time.Duration // the same for AwaitFor
+
 	Linger      time.Duration        // how long a feed outlives its last viewer
 	IgnoreQuery proxy.QueryFilter    // query parameters that do not distinguish streams
 	PastQuery   proxy.QueryFilter    // likewise, but only for time-shifted paths
@@ -94,9 +97,10 @@ type Registry struct {
 	draining   chan struct{}              // closed by Drain
 	isLeaving  atomic.Bool                // set by Leave
 
-	isUpgrading atomic.Bool // set by LeaveShared
-	ladders     atomic.Pointer[LadderRules]
-	timeshift   atomic.Pointer[TimeshiftIndex] // nil if the node cannot record
+	earlyViewers atomic.Int32 // see AwaitFor
+	isUpgrading  atomic.Bool  // set by LeaveShared
+	ladders      atomic.Pointer[LadderRules]
+	timeshift    atomic.Pointer[TimeshiftIndex] // nil if the node cannot record
 
 	mu    sync.Mutex
 	feeds map[string][]*Feed // by path; the feeds of a path differ by query
@@ -223,7 +227,7 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 	if isNew {
 		start = r.start
 	}
-	silent := f.silenceFor(req)
+	silent, checks := f.silenceFor(req), f.silenceChecks()
 	for err == nil {
 		select {
 		case start <- f:
@@ -232,6 +236,11 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 			return f, f.awaitVerdict(ctx)
 		case <-silent:
 			err = ErrOriginsSilent
+		case <-checks:
+			if f.isSilent.Load() {
+				f.extendGrace()
+				return f, ErrOriginsSilent
+			}
 		case <-ctx.Done():
 			err = proxy.Refused(ctx.Err())
 		case <-r.draining:
@@ -253,13 +262,18 @@ func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error)
 func (r *Registry) acquire(ctx context.Context, req feedOpenRequest) (f *Feed, isNew bool, err error) {
 	for {
 		f, isNew, err = r.findOrAdd(req)
-		if errors.Is(err, errQueryPending) {
-			if proxy.Wait(ctx, f.opened) {
-				continue
+		if !errors.Is(err, errQueryPending) {
+			return f, isNew, err
+		}
+		select {
+		case <-f.opened:
+		case <-f.silenceChecks():
+			if f.isSilent.Load() {
+				return nil, false, ErrOriginsSilent
 			}
+		case <-ctx.Done():
 			return nil, false, proxy.Refused(ctx.Err())
 		}
-		return f, isNew, err
 	}
 }
 
@@ -411,13 +425,13 @@ func (r *Registry) remove(f *Feed, openErr error) bool {
 }
 
 // isCached reports whether err is the error of a feed that is returned to later requests too. A place in a channel list
-// may become free at any moment, and other requests wait longer than a tentative one. A denial of one viewer's
+// may become free at any moment, and silent origins may get the stream. A denial of one viewer's
 // credential says nothing about the next.
 func (k StreamKey) isCached(err error) bool {
 	if k.IsGuarded() && isDenial(err) {
 		return false
 	}
-	return err != nil && !errors.Is(err, errListFull) && !errors.Is(err, ErrOriginsSilent)
+	return err != nil && !errors.Is(err, errListFull) && !errors.Is(err, ErrNotSent)
 }
 
 // logFailure logs why a feed could not be opened. Unknown paths and repeated reasons are logged at debug level, since

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"os"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -51,7 +52,11 @@ func (r *Registry) join(ctx context.Context, gate proxy.Admitter, v *proxy.Viewe
 	if err := k.CheckLive(v.Query, r.TimeshiftWindow(v.Path) > 0); err != nil {
 		return nil, err
 	}
-	f, err := r.OpenFor(ctx, v, k)
+	open := r.OpenFor
+	if strings.HasPrefix(v.Protocol, "rtmp") { // the handshakes of other protocols time out
+		open = r.AwaitFor
+	}
+	f, err := open(ctx, v, k)
 	if err != nil {
 		return nil, err
 	}

@@ -150,6 +150,9 @@ type OpenSourceOptions struct {
 	// OnFound is set if the link leads to an RTMP -origin, which may lack the stream. The source calls it at the first
 	// sign of the stream, which may precede its tracks by a whole GOP.
 	OnFound func()
+	// TracksTimeout, if set, makes the source wait for that sign until its context is done, and not only for Timeout.
+	// It then limits the wait for the tracks.
+	TracksTimeout time.Duration
 	// IsCheck asks only whether an -origin accepts the request. The OpenSourceFunc may then return no source.
 	IsCheck bool
 	// OnVerdict, unless it is nil, is called during the opening if the server says how long its acceptance stands.

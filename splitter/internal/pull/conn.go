@@ -33,14 +33,15 @@ type upstreamSession struct {
 	sdp            *sdp.Session
 	missing        string // see live.TrackOmittingSource
 	transport      live.Transport
-	isReconnect    bool        // viewers were already watching when the connection was made
-	isSuccessor    bool        // the server is the node's newest process
-	isSearched     bool        // other origins have been asked as well, if that was necessary
-	isRaced        bool        // an originRace has asked them
-	onFound        func()      // see live.OpenSourceOptions
-	isOtherURL     bool        // the source has backups, and the previous connection was to another of its URLs
-	acceptedUntil  time.Time   // see live.Feed.NoteAccepted; zero if a peer has not said
-	hasAlternative func() bool // reports whether another origin could serve the feed
+	isReconnect    bool          // viewers were already watching when the connection was made
+	isSuccessor    bool          // the server is the node's newest process
+	isSearched     bool          // other origins have been asked as well, if that was necessary
+	isRaced        bool          // an originRace has asked them
+	onFound        func()        // see live.OpenSourceOptions
+	tracksTimeout  time.Duration // likewise
+	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
+	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
+	hasAlternative func() bool   // reports whether another origin could serve the feed
 
 	flow       *flow.Flow    // set before the source plays
 	tsTrack    int           // the track that carries MPEG-TS, or -1; set with flow
@@ -95,7 +96,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
-		Credential: s.credential,
+		Credential: s.credential, TracksTimeout: s.tracksTimeout,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

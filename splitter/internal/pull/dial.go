@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"net/url"
 	"slices"
@@ -41,14 +42,20 @@ func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool)
 	if all := p.sourceOrigins(); all != nil {
 		return p.describeInOrder(ctx, all, direct)
 	}
-	ctx, cancel := context.WithTimeout(ctx, p.openTimeout())
-	defer cancel()
+	if !p.awaitsStart() { // otherwise each session has its own limits
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, p.openTimeout())
+		defer cancel()
+	}
 	began := time.Now()
 	conn, err := p.dial(ctx, direct)
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case proxy.Refused(err).Reason == proxy.NotFound && time.Since(began) >= silenceDelay && p.mayUseRTMP():
 		// The origins are silent. If the owner has waited for them, this edge need not do so again.
+		if conn.isPeer() && time.Since(began) >= p.cfg.Timeout { // a quicker 404 may be a refusal
+			err = live.ErrOriginsSilent
+		}
 	case conn.isPeer(): // a peer's failure says nothing about the origins
 		conn, err = p.dial(ctx, true)
 	// Try once more, unless a search has: either the origin has just died, or another one may have the stream.
@@ -297,6 +304,8 @@ func (p *reconnectSupervisor) describeTimeout(conn *upstreamSession) time.Durati
 		d = p.openTimeout()
 	}
 	switch {
+	case conn.tracksTimeout > 0: // the race ends the wait
+		return math.MaxInt64
 	case conn.isRTMPOrigin(): // it delays no other origin, and may have to wait for a keyframe
 	case conn.mayAwaitSilentOrigins():
 		return p.openTimeout()

@@ -38,6 +38,10 @@ type originRace struct {
 	decided    chan struct{} // closed when winner is set
 	describing atomic.Int32  // sessions at RTSP origins, which always answer
 
+	// Only await uses these.
+	completedAt time.Time // see holdSessions
+	forwardedTo string    // see enterForwarded
+
 	mu      sync.Mutex
 	entries []*raceEntry // the latest one of each origin
 	winner  *raceEntry
@@ -56,6 +60,11 @@ type raceEntry struct {
 func (p *reconnectSupervisor) mayUseRTMP() bool {
 	pools, ok := proxy.OriginsOf(p.feed.Upstream).(search.RTMPPools)
 	return ok && !p.feed.IsResponse() && pools.PullsOverRTMP(p.feed.Path)
+}
+
+// awaitsStart reports whether the pull waits at silent origins for as long as its feed is requested.
+func (p *reconnectSupervisor) awaitsStart() bool {
+	return !p.hasPlayed && p.checked == nil && p.mayUseRTMP()
 }
 
 // forwardedTo recognizes the origin to which an edge forwards the stream. It returns nil if none does, and for a pull
@@ -173,6 +182,9 @@ func (r *originRace) open(ctx context.Context, e *raceEntry) {
 	}
 	if e.conn.isRTMPOrigin() {
 		e.conn.onFound = func() { r.decide(e) }
+		if r.sup.awaitsStart() {
+			e.conn.tracksTimeout = r.sup.openTimeout()
+		}
 	} else {
 		r.describing.Add(1)
 		defer r.describing.Add(-1)
@@ -207,10 +219,17 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 	// To the search, a refused credential looks like a missing stream, so strangers may have spent its budget. An
 	// origin that stays silent has accepted the credential, which then earns one round free of charge.
 	hasFreeRound := r.sup.feed.HasCredential()
+	awaitsStart := r.sup.awaitsStart()
+	if awaitsStart {
+		defer r.sup.feed.SetSilent(false)
+	}
 	for searched != nil || r.isOpen() {
 		isSilent := searched == nil && !proxy.IsClosed(r.decided) && time.Since(began) >= silenceDelay
 		if isSilent && r.describing.Load() == 0 && !r.sup.outwaitsSilence() {
 			return true
+		}
+		if awaitsStart && !r.holdSessions(began) {
+			return false
 		}
 		select {
 		case <-r.decided:
@@ -224,9 +243,48 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 				hasFreeRound = false
 				r.enterAll()
 			}
+			r.enterForwarded()
 		}
 	}
 	return false
+}
+
+// holdSessions reports whether a pull that awaits the start of its stream keeps its sessions. Once per timeout, it
+// opens those that are missing.
+func (r *originRace) holdSessions(began time.Time) bool {
+	feed, timeout := r.sup.feed, r.sup.cfg.Timeout
+	r.mu.Lock()
+	hasAnswer := slices.ContainsFunc(r.entries, func(e *raceEntry) bool {
+		return e.hasFailed() && rankOf(e.err) > int(search.Lacks)
+	})
+	r.mu.Unlock()
+	isDescribing := r.describing.Load() > 0
+	feed.SetSilent(!hasAnswer && !isDescribing)
+	switch waited := time.Since(began); {
+	case waited < timeout, isDescribing:
+		return true
+	case hasAnswer, !feed.IsRequested():
+		return false
+	case waited >= 2*timeout && time.Since(r.completedAt) >= timeout:
+		r.completedAt = time.Now()
+		r.enterAll()
+	}
+	return true
+}
+
+// enterForwarded waits at the origin to which an edge has begun to forward the stream, even if the search has not asked
+// there. It does so once, because that origin may be refusing the viewer.
+func (r *originRace) enterForwarded() {
+	hasStream := r.sup.forwardedTo()
+	if hasStream == nil {
+		return
+	}
+	for _, c := range r.search.Pool.Candidates() {
+		if hasStream(c.Name) && c.Name != r.forwardedTo {
+			r.forwardedTo = c.Name
+			r.enter(c.Name, nil)
+		}
+	}
 }
 
 // outwaitsSilence reports whether viewers gain from waiting for silent origins. It refuses the tentative ones.

@@ -3,6 +3,9 @@ package pull
 import (
 	"cmp"
 	"context"
+	"fmt"
+	"io"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
@@ -12,6 +15,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 	"weir/proxy/sdp"
 	"weir/proxy/search"
 	"weir/splitter/internal/live"
@@ -28,6 +32,7 @@ type rtmpOrigins struct {
 	hangsUp  string                   // the origin that is not silent until then
 	budgets  search.Budgets
 	sessions atomic.Int32
+	plays    atomic.Int32
 }
 
 func (*rtmpOrigins) PullsOverRTMP(string) bool                      { return true }
@@ -54,11 +59,19 @@ func (o *rtmpOrigins) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.L
 }
 
 func (o *rtmpOrigins) open(ctx context.Context, l *proxy.Link, opt live.OpenSourceOptions) (live.Source, error) {
-	ctx, cancel := context.WithTimeout(ctx, opt.Timeout)
-	defer cancel()
+	o.plays.Add(1)
+	if opt.TracksTimeout == 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, opt.Timeout)
+		defer cancel()
+	}
 	wait := cmp.Or(o.starts[l.Origin], time.Hour) - time.Since(o.began)
-	if wait > 0 && (l.Origin == o.hangsUp || !proxy.Sleep(ctx, wait)) {
-		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNoMedia}
+	switch {
+	case wait <= 0:
+	case l.Origin == o.hangsUp:
+		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: io.EOF}
+	case !proxy.Sleep(ctx, wait):
+		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNotSent}
 	}
 	opt.OnFound()
 	o.sessions.Add(1)
@@ -70,13 +83,23 @@ func (o *rtmpOrigins) puller(t *testing.T) *Puller {
 	return New(Config{Open: o.open, Timeout: 5 * time.Second})
 }
 
+func (o *rtmpOrigins) registry(pull live.PullFunc) *live.Registry {
+	cfg := live.RegistryConfig{Pull: pull, Upstream: o, Timeout: 5 * time.Second, EarlyTimeout: time.Minute}
+	return livetest.NewRegistry(o.t, cfg, livetest.NoBatch)
+}
+
 type rtmpSession struct {
 	live.Source
 	origins *rtmpOrigins
 }
 
-func (rtmpSession) Description() *sdp.Session { return &sdp.Session{} }
-func (s rtmpSession) Close()                  { s.origins.sessions.Add(-1) }
+func (rtmpSession) Run(ctx context.Context, _ live.Sink) error {
+	<-ctx.Done()
+	return ctx.Err()
+}
+
+func (s rtmpSession) Description() *sdp.Session { return parseSDP(s.origins.t, sdpHead+sdpH264) }
+func (s rtmpSession) Close()                    { s.origins.sessions.Add(-1) }
 
 func TestRaceAmongSilentOrigins(t *testing.T) {
 	const ms = time.Millisecond
@@ -93,7 +116,7 @@ func TestRaceAmongSilentOrigins(t *testing.T) {
 				}
 				return errGaveUp
 			}
-			r := livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Upstream: o}, livetest.NoBatch)
+			r := o.registry(pull)
 			r.Open(t.Context(), live.StreamKey{Path: "/a"}) //nolint:errcheck // errGaveUp
 			if took := time.Since(o.began); got != want || took > within || o.sessions.Load() != 0 {
 				t.Errorf("%v: got %q after %v, and %d sessions are left", o.starts, got, took, o.sessions.Load())
@@ -107,13 +130,13 @@ func TestRaceAmongSilentOrigins(t *testing.T) {
 	f(&rtmpOrigins{starts: starts{"backup": ms}}, false, "backup", 620*ms)
 	f(&rtmpOrigins{starts: starts{"b": 4000 * ms}}, false, "b", 4000*ms)
 	f(&rtmpOrigins{starts: starts{"b": 1200 * ms}, hangsUp: "b"}, true, "b", 1500*ms)
-	f(&rtmpOrigins{}, false, "", 5600*ms)
+	f(&rtmpOrigins{}, false, "", 5000*ms)
 }
 
 func TestTentativeRequestDoesNotAwaitSilentOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &rtmpOrigins{hangsUp: "backup"}
-		r := livetest.NewRegistry(t, live.RegistryConfig{Pull: o.puller(t).Pull, Upstream: o}, livetest.NoBatch)
+		r := o.registry(o.puller(t).Pull)
 		f := func(ctx context.Context, want time.Duration) {
 			began := time.Now()
 			_, err := r.Open(ctx, live.StreamKey{Path: "/a"})
@@ -127,6 +150,34 @@ func TestTentativeRequestDoesNotAwaitSilentOrigins(t *testing.T) {
 			t.Error("the feed keeps its sessions")
 		}
 		go f(live.WithTentative(t.Context()), 600*time.Millisecond)
-		f(t.Context(), 5100*time.Millisecond)
+		f(t.Context(), 5*time.Second)
 	})
+}
+
+func TestEarlyViewers(t *testing.T) {
+	type outcomes = map[string]int
+	f := func(o *rtmpOrigins, viewers, streams int, want outcomes, maxPlays int32) {
+		synctest.Test(t, func(t *testing.T) {
+			r, results := o.registry(o.puller(t).Pull), make(chan string)
+			for i := range viewers {
+				go func() {
+					_, err := r.AwaitFor(t.Context(), &proxy.Viewer{}, live.StreamKey{Path: fmt.Sprint("/", i%streams)})
+					results <- fmt.Sprint(cmp.Or(proxytest.ReasonOf(err), "plays"), " ", time.Since(o.began))
+				}()
+			}
+			got := outcomes{}
+			for range viewers {
+				got[<-results]++
+			}
+			proxy.Sleep(t.Context(), 3*time.Second)
+			if !maps.Equal(got, want) || o.plays.Load() > maxPlays || len(r.All()) > 0 {
+				t.Errorf("got %v with %d plays, and %d feeds are left; want %v", got, o.plays.Load(), len(r.All()), want)
+			}
+		})
+	}
+	refused, starts := string(proxy.NotFound), map[string]time.Duration{"b": 42 * time.Second}
+	f(&rtmpOrigins{starts: starts}, 100, 1, outcomes{"plays 42s": 100}, 4)
+	f(&rtmpOrigins{starts: starts, hangsUp: "b"}, 100, 1, outcomes{"plays 45s": 100}, 4+8)
+	f(&rtmpOrigins{}, 4100, 1, outcomes{refused + " 1m0s": 4096, refused + " 5s": 4}, 4)
+	f(&rtmpOrigins{}, 30, 30, outcomes{refused + " 1m0s": 24, refused + " 5s": 6}, 4*30)
 }

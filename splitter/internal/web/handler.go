@@ -15,7 +15,11 @@ import (
 // OpenFeed returns the feed that v requests, and starts it if necessary. If the route needs elementary streams, it also
 // waits for an MPEG-TS feed to be demuxed.
 func (s *Router) OpenFeed(ctx context.Context, v *proxy.Viewer) (*live.Feed, error) {
-	f, err := s.cfg.Feeds.OpenFor(ctx, v, KeyOf(v))
+	open := s.cfg.Feeds.OpenFor
+	if s.entry(v.Route).AwaitsStart && v.Method != http.MethodHead {
+		open = s.cfg.Feeds.AwaitFor
+	}
+	f, err := open(ctx, v, KeyOf(v))
 	if err != nil {
 		return f, Explain(err, s.cfg.Feeds.IsSource(v.Route.Stream))
 	}

@@ -41,6 +41,8 @@ type Route struct {
 	AtRoot bool
 	// Elementary makes OpenFeed wait until an MPEG-TS feed has been demuxed.
 	Elementary bool
+	// AwaitsStart makes OpenFeed wait for the encoder; see live.Registry.AwaitFor.
+	AwaitsStart bool
 
 	// Accepts reports whether the route serves a request. If it is nil, the route serves all but those of peer edges.
 	Accepts func(*http.Request) bool

@@ -103,7 +103,9 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			s.serveNext(w, r, route)
 			return
 		case search.FileOrStream:
-			r = r.WithContext(live.WithTentative(r.Context()))
+			if !s.entry(route).AwaitsStart || s.cfg.Feeds.Alias(route.Stream) == "" { // no encoder is expected
+				r = r.WithContext(live.WithTentative(r.Context()))
+			}
 		}
 		var served bool
 		if held, served = s.tryFile(w, r, route); served {

@@ -64,7 +64,7 @@ func Register(cfg Config) {
 		web.Route{
 			Kind: kind, Suffix: ".ts", Excludes: isHLSSegment, Serve: s.withAudio(s.serveTS), ServePast: s.servePastTS,
 		},
-		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, Serve: s.withAudio(s.serveFLV)},
+		web.Route{Kind: kind, Suffix: ".flv", Elementary: true, AwaitsStart: true, Serve: s.withAudio(s.serveFLV)},
 		web.Route{Kind: kind, Suffix: web.MountSuffix, Elementary: true, Accepts: acceptsMount, Serve: s.serveMount},
 		web.Route{Kind: proxy.RoutePreview, Suffix: ".m3u", Serve: s.serveM3U},
 		web.Route{Kind: proxy.RoutePreview, Suffix: "/status-json.xsl", AtRoot: true, Serve: s.serveIcecastStatus},

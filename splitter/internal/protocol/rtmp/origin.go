@@ -29,6 +29,9 @@ func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) 
 	if err != nil {
 		return nil, originError(l, err)
 	}
+	if o.TracksTimeout > 0 {
+		waiting = ctx
+	}
 	tags := s.stream.Tags.(*mediaReader)
 	stop := context.AfterFunc(waiting, s.abort)
 	err = tags.awaitStream()
@@ -43,6 +46,10 @@ func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) 
 	o.OnFound()
 	if o.IsCheck { // its tracks would take a whole GOP
 		return s, nil
+	}
+	if o.TracksTimeout > 0 {
+		ctx, cancel = context.WithTimeout(ctx, o.TracksTimeout)
+		defer cancel()
 	}
 	return s.open(ctx)
 }
