@@ -17,6 +17,7 @@ import (
 	"weir/proxy/moment"
 	"weir/proxy/search"
 	"weir/proxy/stream"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
 )
@@ -89,7 +90,7 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 		target.User = url.UserPassword(user, password)
 	}
 	w := &forwarder{hub: h, target: target, push: push.New(push.Config{Log: p.log}, p.path, target)}
-	w.push.Log = p.log
+	w.push.Log, w.push.Data = p.log, new(flv.DataRelay)
 	return w
 }
 
@@ -188,6 +189,9 @@ func (w *forwarder) send(s *session, input *live.Feed) error {
 // next connection. That may have another query, or reach an edge outside the cluster.
 func (w *forwarder) check(s *session, d delivery) {
 	w.push.Measure()
+	if w.push.Data.TakeDropped() > 0 {
+		w.push.Warn(errors.New("cue points or other data messages were dropped, because too many were waiting"))
+	}
 	if !s.isSilent() || d.Any.IsZero() {
 		return
 	}

@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/stream"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 )
 
@@ -66,6 +67,14 @@ func (p *Publisher) Log() *zap.Logger { return p.log }
 // media.
 func (p *Publisher) ExpectedTracks() live.ExpectedTracks {
 	return p.hub.Feeds.Active(live.StreamKey{Path: p.path}).ExpectedTracks()
+}
+
+// Data returns where the data messages of an RTMP encoder go, or nil unless it is forwarded.
+func (p *Publisher) Data() *flv.DataRelay {
+	if p.forwarder == nil {
+		return nil
+	}
+	return p.forwarder.push.Data
 }
 
 // Warn is live.Feed.Warn for the stream at the publisher's path.

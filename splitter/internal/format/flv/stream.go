@@ -24,6 +24,7 @@ type TagWaiter interface {
 type Stream struct {
 	Tags    TagReader
 	Demuxer Demuxer
+	Data    *DataRelay // may be nil
 	// Arrival, if set, returns when the tag that has just been read has reached the socket.
 	Arrival func(Tag) time.Time
 	// Serve, if set, replaces the loop of Run. It calls step, which reads and passes on one tag, until an error.
@@ -71,6 +72,9 @@ func (s *Stream) read() error {
 		s.arrived = s.Arrival(t)
 	} else {
 		s.arrived = time.Now()
+	}
+	if s.Data != nil {
+		s.Data.Write(t)
 	}
 	s.Demuxer.Write(t, s.arrived)
 	return nil

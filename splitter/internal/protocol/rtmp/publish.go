@@ -47,7 +47,7 @@ func (s *Server) publish(ctx context.Context, d *dialog) error {
 
 // runPublisher publishes tags until they end, through any changes of their tracks. abort must make reading them fail.
 func runPublisher(p *publish.Publisher, tags flv.TagReader, abort func()) error {
-	src := &source{stream: flv.Stream{Tags: tags}, abort: abort}
+	src := &source{stream: flv.Stream{Tags: tags, Data: p.Data()}, abort: abort}
 	src.expect(p.ExpectedTracks(), p.Log(), p.Warn)
 	for {
 		if err := describePublisher(p, src); err != nil {

@@ -258,12 +258,7 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 	var config *flv.Config
 	var start uint32
 	var buf []byte
-	write := func(t flv.Tag) {
-		if t.Type == flv.Data {
-			t.Body = append(flv.EncodeAMF("@setDataFrame"), t.Body...)
-		}
-		buf = appendChunks(buf, t, c.stream, c.chunkSize)
-	}
+	write := withData(from.push.Data, func(t flv.Tag) { buf = appendChunks(buf, t, c.stream, c.chunkSize) })
 	ordered := interleaver{write: write}
 	if from.fanout != nil && len(from.Tracks()) > 1 {
 		write = ordered.add
@@ -317,6 +312,24 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 		return send(buf)
 	}
 	return err
+}
+
+// withData returns a function that writes the tags of a packager to a server, together with the messages of data. That
+// may be nil.
+func withData(data *flv.DataRelay, write func(flv.Tag)) func(flv.Tag) {
+	return func(t flv.Tag) {
+		switch {
+		case data == nil && t.Type == flv.Data:
+			t.Body = append([]byte(flv.SetDataFrame), t.Body...)
+		case t.Type == flv.Data:
+			t.Body = data.Start(t.Body)
+		case data != nil:
+			for _, m := range data.Before(t) {
+				write(m)
+			}
+		}
+		write(t)
+	}
 }
 
 func (c *client) writeBurst(chunks []byte) error {
