@@ -5,11 +5,13 @@ import (
 	"maps"
 	"net/netip"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 
 	"weir/admission"
 	"weir/passthrough"
@@ -20,7 +22,7 @@ import (
 
 // Publishers stay connected to the process that accepted them, through any number of upgrades. The newest process polls
 // each older one for its publishers, because one may still be in its handshake during the upgrade, and pulls them.
-// Those that are forwarded to an origin are only listed: their process learns of drains, and moves them itself.
+// Those that are forwarded to an origin are only listed: their process learns of origins and drains, and moves them.
 
 const (
 	// publishersInterval is how often an older process is polled.
@@ -65,6 +67,43 @@ func (n *Node) reportForwarded(drains []string) []splitter.ForwardedPublisher {
 	return n.splitter.ForwardedPublishers()
 }
 
+// An originList holds the origins of a process. Its JSON form is shared with other releases.
+type originList struct {
+	Configured []string // the values of -origin
+	Found      []passthrough.DiscoveredOrigin
+}
+
+func (n *Node) originList() (l originList) {
+	if n.discovery != nil {
+		l.Found = n.discovery.snapshot()
+	}
+	n.reloader.mu.Lock()
+	defer n.reloader.mu.Unlock()
+	l.Configured = n.reloader.configured.Origins
+	return l
+}
+
+// replaceRTMPOrigins serves originsRequest. It returns the text of an error, as for an option of a later release.
+func (n *Node) replaceRTMPOrigins(l originList) (problem string) {
+	if n.discovery != nil {
+		n.reloader.origins.Discover(l.Found)
+	}
+	isRTMP := func(origin string) bool { return strings.HasPrefix(strings.ToLower(origin), "rtmp") }
+	r := n.reloader
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	o := r.configured
+	o.Origins = slices.DeleteFunc(slices.Clone(o.Origins), isRTMP)
+	o.Origins = append(o.Origins, slices.DeleteFunc(l.Configured, func(s string) bool { return !isRTMP(s) })...)
+	if slices.Equal(o.Origins, r.configured.Origins) {
+		return ""
+	}
+	if err := r.applySources(o); err != nil {
+		return err.Error()
+	}
+	return ""
+}
+
 // setPublisherState changes the state of a publisher if it is one of from, and reports whether it did.
 func (p *olderProcess) setPublisherState(id string, to inheritanceState, from ...inheritanceState) bool {
 	p.mu.Lock()
@@ -104,7 +143,11 @@ func (all olderProcesses) kickedPublishers() (ids []string) {
 // inheritPublishers takes over the publishers of older processes, and goes on doing so until stop is called. It is
 // called before viewers are accepted, so that none gets a 404.
 func (n *Node) inheritPublishers() (stop func()) {
-	h := &publisherHeir{host: n.splitter, gate: n.admission, origins: n.reloader.origins, log: n.log}
+	h := &publisherHeir{
+		host: n.splitter, gate: n.admission, origins: n.reloader.origins, list: n.originList, log: n.log,
+		released: n.inherited.Released(),
+	}
+	h.warning.Interval = time.Hour
 	if h.host == nil {
 		return func() {}
 	}
@@ -123,11 +166,14 @@ func (n *Node) inheritPublishers() (stop func()) {
 
 // A publisherHeir takes over the publishers of older processes.
 type publisherHeir struct {
-	host    *splitter.Splitter
-	gate    *admission.Gate
-	origins *passthrough.Balancer
-	log     *zap.Logger
-	wg      sync.WaitGroup
+	host     *splitter.Splitter
+	gate     *admission.Gate
+	origins  *passthrough.Balancer
+	released <-chan struct{}
+	list     func() originList
+	log      *zap.Logger
+	warning  rate.Sometimes
+	wg       sync.WaitGroup
 }
 
 func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
@@ -137,6 +183,9 @@ func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
 	}
 	forwarded, _ := callProcess[[]splitter.ForwardedPublisher](ctx, from, forwardedRequest, h.origins.RTMPDrains())
 	h.host.SetForwardedBy(from.origin, forwarded)
+	if len(forwarded) > 0 && proxy.IsClosed(h.released) { // until then, the upgrade may fail
+		h.sendOrigins(ctx, from)
+	}
 	from.forgetPublishersExcept(all)
 	var dials errgroup.Group
 	dials.SetLimit(maxConcurrentInherits)
@@ -152,6 +201,16 @@ func (h *publisherHeir) poll(ctx context.Context, from *olderProcess) {
 		}
 	}
 	dials.Wait() //nolint:errcheck // no function returns one
+}
+
+// sendOrigins lets the forwarded publishers of an older process move to origins that were added after the upgrade.
+func (h *publisherHeir) sendOrigins(ctx context.Context, to *olderProcess) {
+	if problem, _ := callProcess[string](ctx, to, originsRequest, h.list()); problem != "" {
+		h.warning.Do(func() {
+			h.log.Warn("an old process cannot use the current origins; its encoders keep the previous ones until they "+
+				"reconnect", zap.String("error", problem))
+		})
+	}
 }
 
 func (h *publisherHeir) inherit(ctx context.Context, from *olderProcess, p stream.Publisher) {

@@ -21,6 +21,7 @@ import (
 const (
 	publishersRequest  = "publishers" // the process's own publishers
 	forwardedRequest   = "forwarded"  // the RTMP origins that drain, and the publishers that the process forwards
+	originsRequest     = "origins"    // replaces the RTMP origins, to which the process forwards publishers
 	disconnectRequest  = "disconnect" // ends the publisher with an ID, and reports whether there was one
 	setBansRequest     = "bans"       // replaces the manual bans
 	mergeTokensRequest = "tokens"     // adds token records
@@ -79,6 +80,7 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		handlers[thumbnailsRequest] = withResult(n.splitter.Thumbnails)
 		handlers[publishersRequest] = withResult(n.splitter.OwnPublishers)
 		handlers[forwardedRequest] = withArgument(n.reportForwarded)
+		handlers[originsRequest] = withArgument(n.replaceRTMPOrigins)
 		handlers[disconnectRequest] = withArgument(n.dropPublisher)
 		handlers[successorRequest] = withArgument(func(in successorIntroduction) map[string]bool {
 			n.successor.set(in)

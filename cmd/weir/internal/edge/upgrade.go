@@ -242,6 +242,7 @@ func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Gro
 	wg.Go(func() { parts.StopPart("admin") })
 	wg.Go(func() { parts.StopPart("m3u") })
 	wg.Go(func() {
+		parts.StopPart("discovery") // see replaceRTMPOrigins
 		parts.StopPart("roster")
 		parts.StopPart("shared") // it needs the cluster to the end
 		parts.StopPart("cluster")
