@@ -14,7 +14,7 @@ const (
 		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable "
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* " +
-		"proxy/hashlru proxy/verdict "
+		"proxy/hashlru proxy/verdict proxy/renumber "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
 		"proxy/declaration proxy/outcome proxy/roster proxy/uplink "
 	contract  = " proxy " + state

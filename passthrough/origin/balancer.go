@@ -42,6 +42,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/login"
 	"weir/proxy/pathrule"
+	"weir/proxy/renumber"
 	"weir/proxy/search"
 	"weir/proxy/stream"
 	"weir/proxy/uplink"
@@ -128,9 +129,12 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.monitor = &monitor{
 		opts: opts, table: table, recorder: b.recorder, dialer: b.dialer, logins: logins, log: log, lookup: lookup,
 	}
+	streams := consistency.NewTracker(consistency.Config{
+		ByHost: b.KeepsHost(), IsDown: table.isGone, HasEncoders: table.hasRTMP, Metrics: reg, Log: log,
+	})
 	b.router = &httpRouter{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,
-		streams: consistency.NewTracker(consistency.Config{ByHost: b.KeepsHost(), Metrics: reg, Log: log}), log: log,
+		streams: streams, log: log,
 		credentials: newCredentialPolicy(), manifestMemory: semaphore.NewWeighted(longManifestMemory), uplink: b.uplink,
 	}
 	b.discovery = &discovery{
@@ -197,6 +201,9 @@ func (b *Balancer) Run(ctx context.Context) error {
 
 // Uplink implements [uplink.Owner]. It is internal to Weir.
 func (b *Balancer) Uplink() *uplink.Scheduler { return b.uplink }
+
+// PlaylistOffsets returns the offsets of the playlists that have moved between origins. It is internal to Weir.
+func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.Offsets }
 
 // Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {

@@ -104,10 +104,12 @@ func (b *Balancer) HasOrigins() bool {
 
 // Gone reports whether dials, probes or its agent indicate that the named origin is dead. A stall on such an origin is
 // unlikely to be a mere pause.
-func (b *Balancer) Gone(origin string) bool {
-	b.table.mu.Lock()
-	defer b.table.mu.Unlock()
-	o := b.table.lookup(origin)
+func (b *Balancer) Gone(origin string) bool { return b.table.isGone(origin) }
+
+func (t *originTable) isGone(origin string) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	o := t.lookup(origin)
 	return o != nil && (o.health.Down || o.agent.unhealthy || o.agent.unreachable)
 }
 

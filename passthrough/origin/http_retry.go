@@ -219,7 +219,8 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 		x.res.Body.Close() //nolint:errcheck // the body has already failed
 		return rr.router.reportError(ctx, x.o, err)
 	}
-	a.res, a.manifest = x.res, rr.stream.Parse(text)
+	a.res = x.res
+	a.manifest = rr.stream.Parse(a.forTracker(), text)
 	a.isOutdated = rr.stream.IsOutdated(a.forTracker())
 	return nil
 }

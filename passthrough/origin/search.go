@@ -44,6 +44,13 @@ func (b *Balancer) PullsOverRTMP(path string) bool {
 	return b.table.pool(anyLive, path).hasRTMP()
 }
 
+// hasRTMP reports whether there is an RTMP -origin for any path.
+func (t *originTable) hasRTMP() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.pools, (*pool).hasRTMP)
+}
+
 // hasRTMP reports whether the pool, which may be nil, has an RTMP -origin. originTable.mu must be held.
 func (p *pool) hasRTMP() bool {
 	if p == nil || p.source {

@@ -90,7 +90,10 @@ func (r *Request) Placement() (origin string, isFirm bool) {
 
 // IsOutdated reports whether res is an older manifest than the client has seen. r may be nil.
 func (r *Request) IsOutdated(res Response) bool {
-	return r != nil && res.isCompared() &&
+	if r == nil || !res.isCompared() {
+		return false
+	}
+	return res.Manifest.continuity == leftBehind ||
 		r.seen.Supersedes(res.Manifest.position, res.Origin != r.seenAt, r.tracker.Now())
 }
 
@@ -108,6 +111,7 @@ func (r *Request) Serve(res Response, isFlight bool) {
 	switch {
 	case !r.IsOutdated(res):
 		r.cacheManifest(res)
+		r.recordTail(res)
 	case r.serveCached(res):
 		r.tracker.Withheld.Add(1)
 	default:
@@ -146,6 +150,7 @@ func (r *Request) place(res Response, isFlight bool) {
 // is ignored while the newer one is current.
 func (v *viewing) advance(res Response, now time.Time) {
 	switch p := res.Manifest.position; {
+	case res.Manifest.continuity == leftBehind:
 	case p.IsEnded:
 		v.seen, v.seenAt = manifest.Progress{}, ""
 	case !v.seen.Supersedes(p, res.Origin != v.seenAt, now):

@@ -5,11 +5,13 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
+	"weir/proxy/renumber"
 )
 
 // A Response is a response, and the name of the origin that sent it.
@@ -25,6 +27,10 @@ type Manifest struct {
 	last        string // URI of the last segment of a media playlist
 	position    manifest.Position
 	hasPosition bool
+
+	hls        *playlist.HLS // nil unless it could be renumbered, and in the cache
+	changedAt  time.Time     // see Request.dateOf
+	continuity continuity
 }
 
 // parse returns the manifest with the given text.
@@ -34,6 +40,9 @@ func parse(text []byte) *Manifest {
 		m.position, m.hasPosition = manifest.PositionOfHLS(h)
 		if len(h.Segments) > 0 {
 			m.last = h.Segments[len(h.Segments)-1].URI
+		}
+		if m.hasPosition && renumber.IsPossible(h) {
+			m.hls = h
 		}
 		return m
 	}
@@ -80,6 +89,8 @@ const blockingPrefix = "_HLS_"
 var (
 	deliveryDirectives = proxy.QueryFilter{"_hls_*"}
 	skipDirective      = proxy.QueryFilter{"_hls_skip"}
+	// srsSession is in the URL of each SRS viewer, although all get the same numbers.
+	srsSession = proxy.QueryFilter{"hls_ctx"}
 	// perViewerParams are query parameters that vary by viewer or time without selecting a different playlist. Any
 	// other parameter makes a playlist distinct, which at worst prevents a comparison.
 	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",

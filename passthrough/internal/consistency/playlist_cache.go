@@ -50,7 +50,9 @@ func (r *Request) cacheManifest(res Response) {
 		newest.Move(old.position, old.at)
 	}
 	if !newest.Supersedes(m.position, false, now) {
-		t.lastPlaylists.Add(r.cachedID(res.Origin), cachedPlaylist{m, r.streamID, res.Origin, now, r.headersID})
+		kept := *m
+		kept.hls = nil
+		t.lastPlaylists.Add(r.cachedID(res.Origin), cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID})
 	}
 }
 
@@ -95,7 +97,10 @@ func (r *Request) serveCached(res Response) bool {
 		return false
 	}
 	l, ok := r.tracker.lastPlaylists.Get(r.cachedID(r.seenAt))
-	if !ok || l.position.IsBefore(r.seen.Position) || !res.Manifest.position.CanCatchUp(l.position) {
+	if !ok || l.position.IsBefore(r.seen.Position) {
+		return false
+	}
+	if res.Manifest.continuity == unrelated && !res.Manifest.position.CanCatchUp(l.position) {
 		return false
 	}
 	// An MPD has no last segment whose URI would show that it is the same for all viewers.
@@ -103,16 +108,23 @@ func (r *Request) serveCached(res Response) bool {
 	if l.headersID != r.headersID && !isImpersonal {
 		return false
 	}
+	res.replaceBody(l.text)
+	res.Header.Del("Etag")
+	res.Header.Del("Last-Modified")
+	return true
+}
+
+// replaceBody makes res the response with another playlist. It keeps the validators.
+func (res Response) replaceBody(text []byte) {
 	res.Body.Close() //nolint:errcheck // already read to the end
-	res.Body, res.ContentLength = io.NopCloser(bytes.NewReader(l.text)), int64(len(l.text))
+	res.Body, res.ContentLength = io.NopCloser(bytes.NewReader(text)), int64(len(text))
 	res.StatusCode, res.Status = http.StatusOK, "200 OK" // a server may ignore Range (RFC 9110 §14.2)
 	for _, name := range []string{
-		"Content-Length", "Etag", "Last-Modified", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest",
-		"Content-Range", "Content-Encoding",
+		"Content-Length", "Content-Md5", "Digest", "Content-Digest", "Repr-Digest", "Content-Range",
+		"Accept-Ranges", "Content-Encoding",
 	} {
 		res.Header.Del(name)
 	}
-	return true
 }
 
 // withoutFileName returns the parts of a URI in which an origin may put a viewer's credential.

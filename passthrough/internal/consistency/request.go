@@ -1,6 +1,8 @@
 package consistency
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -29,6 +31,7 @@ type Request struct {
 
 	// These are set only for a manifest.
 	id            uint64 // the same for all clients
+	sharedID      uint64 // like id, and the same at all edges
 	viewingID     uint64
 	cacheID       uint64 // like id, but with the credentials
 	headersID     uint64 // hash of the headers that may identify the client, such as X-Forwarded-For
@@ -54,6 +57,8 @@ func (r *Request) identifyManifest(req *http.Request) {
 	t, query := r.tracker, req.URL.RawQuery
 	name := resourceKey{pool: r.pool, host: r.host, path: proxy.OriginalPath(req.URL), query: SelectingQuery(req.URL)}
 	r.id = t.id(name)
+	digest := sha256.Sum256([]byte(name.host + name.path + "?" + srsSession.Strip(name.query)))
+	r.sharedID = binary.BigEndian.Uint64(digest[:])
 	r.viewingID = t.id(resourceKey{of: r.id, client: r.client})
 	credentials := strings.Join(slices.Concat(req.Header["Authorization"], req.Header["Cookie"]), "\n")
 	r.cacheID = t.id(resourceKey{of: r.id, query: deliveryDirectives.Strip(query), credentials: credentials})
@@ -82,10 +87,22 @@ func (r *Request) DropSkipDirective(origin string, u *url.URL) {
 	}
 }
 
-// Parse returns the manifest with the given text, or nil if there is none or r is not for one. r may be nil.
-func (r *Request) Parse(text []byte) *Manifest {
+// Parse returns the manifest of res, which has the given text, or nil if there is none or r is not for one. If the
+// stream has moved, it renumbers both. r may be nil.
+func (r *Request) Parse(res Response, text []byte) *Manifest {
 	if text == nil || !r.IsManifest() {
 		return nil
 	}
-	return parse(text)
+	res.Manifest = parse(text)
+	if !res.isCompared() {
+		res.Manifest.hls = nil
+	}
+	if res.Manifest.hls == nil {
+		return res.Manifest
+	}
+	m := r.followMove(res)
+	if m.continuity == renumbered {
+		res.replaceBody(m.text)
+	}
+	return m
 }

@@ -84,10 +84,14 @@ func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 	}
 	now := r.tracker.Now()
 	isLiveElsewhere := r.seenAt != res.Origin && r.seen.IsCurrent(now)
+	mayHaveMoved := r.mayHaveMoved(res)
 	r.tracker.updateHead(r.id, res.Origin, func(h *head) {
 		h.observe(res, now)
 		isDue := isLiveElsewhere || now.Sub(h.soughtAt) >= max(h.Target, searchCooldown)
 		seeks = isDue && (h.isStalled(now) || h.isSlow(now))
+		if mayHaveMoved && now.Sub(h.soughtAt) >= searchCooldown {
+			seeks = true
+		}
 		if seeks {
 			h.soughtAt = now
 		}
@@ -107,8 +111,12 @@ func (r *Request) CanReplace(res, poor Response) bool {
 	switch {
 	case h.IsEnded != old.IsEnded && h.IsEnded, h.isStalled(now):
 		return false
+	case res.Manifest.continuity == renumbered:
+		return !r.IsOutdated(res)
 	case old.isStalled(now):
 		return !h.IsEnded && !r.IsOutdated(res) && (h.isDated || old.IsBefore(h.Position))
+	case !old.isSlow(now):
+		return false
 	}
 	isFaster := !h.isSlow(now) || h.slow.took <= old.slow.took*3/4
 	return isFaster && (h.isDated || h.IsEnded) && (!r.IsOutdated(res) || h.CanCatchUp(old.Position))

@@ -20,6 +20,7 @@ import (
 
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
+	"weir/proxy/renumber"
 )
 
 // maxStreamEntries limits the tables of a Tracker that have an entry for each manifest. Keys are hashes, so an entry
@@ -28,7 +29,12 @@ const maxStreamEntries = 4096
 
 // Config configures a Tracker.
 type Config struct {
-	ByHost  bool // the Host header reaches the origins, and so is part of a playlist's identity
+	ByHost bool // the Host header reaches the origins, and so is part of a playlist's identity
+	// IsDown reports whether an origin counts as dead. HasEncoders reports whether any origin is an RTMP server, so that
+	// streams may move.
+	IsDown      func(origin string) bool
+	HasEncoders func() bool
+
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
@@ -36,7 +42,8 @@ type Config struct {
 // A Tracker holds the state of HTTP streams: manifest positions and the origins of clients. All of its
 // tables are bounded LRU caches. It is safe for concurrent use, and takes no other lock.
 type Tracker struct {
-	Now func() time.Time // the clock, which tests replace
+	Now     func() time.Time // the clock, which tests replace
+	Offsets *renumber.Table  // by Request.sharedID
 
 	cfg  Config
 	seed maphash.Seed
@@ -47,11 +54,13 @@ type Tracker struct {
 
 	// mu serializes the changes of the tables below, which depend on their old values.
 	mu            sync.Mutex
-	viewings      *lru.Cache[uint64, viewing]        // by client and manifest
-	placements    *lru.Cache[uint64, placement]      // by Request.placeID
-	lastPlaylists *lru.Cache[uint64, cachedPlaylist] // limited by maxCachedPlaylists
-	heads         *lru.Cache[uint64, head]           // by manifest and origin
-	sessions      *lru.Cache[uint64, session]        // limited by maxSessions
+	viewings      *lru.Cache[uint64, viewing]           // by client and manifest
+	placements    *lru.Cache[uint64, placement]         // by Request.placeID
+	lastPlaylists *lru.Cache[uint64, cachedPlaylist]    // limited by maxCachedPlaylists
+	heads         *lru.Cache[uint64, head]              // by manifest and origin
+	tails         *lru.Cache[uint64, tail]              // by Request.sharedID
+	dates         *lru.Cache[uint64, manifest.Progress] // by that and origin
+	sessions      *lru.Cache[uint64, session]           // limited by maxSessions
 
 	playlists *lru.Cache[uint64, struct{}] // paths recognized as playlists by their content
 }
@@ -59,6 +68,7 @@ type Tracker struct {
 // NewTracker returns an empty Tracker, and registers its metrics.
 func NewTracker(cfg Config) *Tracker {
 	m := &Tracker{Now: time.Now, cfg: cfg, seed: maphash.MakeSeed(), warning: rate.Sometimes{Interval: time.Minute}}
+	m.Offsets = renumber.NewTable()
 	counter := func(n *atomic.Uint64, name, help string) {
 		opts := prometheus.CounterOpts{Name: "weir_passthrough_" + name + "_total", Help: help}
 		cfg.Metrics.MustRegister(prometheus.NewCounterFunc(opts, func() float64 { return float64(n.Load()) }))
@@ -72,6 +82,8 @@ func NewTracker(cfg Config) *Tracker {
 	m.placements, _ = lru.New[uint64, placement](maxPlacements)
 	m.lastPlaylists, _ = lru.New[uint64, cachedPlaylist](maxCachedPlaylists)
 	m.heads, _ = lru.New[uint64, head](maxStreamEntries)
+	m.dates, _ = lru.New[uint64, manifest.Progress](maxStreamEntries)
+	m.tails, _ = lru.New[uint64, tail](maxStreamEntries)
 	m.sessions, _ = lru.New[uint64, session](maxSessions)
 	m.playlists, _ = lru.New[uint64, struct{}](maxStreamEntries)
 	return m

@@ -47,7 +47,8 @@ func TestStreamKey(t *testing.T) {
 // serve passes a playlist for the path through the tracker.
 func serve(m *Tracker, path, text string) {
 	r := m.NewRequest(httptest.NewRequest(http.MethodGet, path, nil), Scope{Pool: "/", Key: m.StreamKey(path)})
-	res := Response{&http.Response{StatusCode: http.StatusOK}, "o", r.Parse([]byte(text))}
+	res := Response{&http.Response{StatusCode: http.StatusOK}, "o", nil}
+	res.Manifest = r.Parse(res, []byte(text))
 	r.SeeksLiveManifest(res)
 	r.Serve(res, false)
 }
@@ -92,8 +93,9 @@ func TestStreamTablesAreBounded(t *testing.T) {
 		m.Sniff(fmt.Sprint("/file", i), res)
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
 	}
-	got := [...]int{m.viewings.Len(), m.placements.Len(), m.heads.Len(), m.playlists.Len()}
-	if want := [...]int{maxPlacements, maxPlacements, maxStreamEntries, maxStreamEntries}; got != want {
+	got := [...]int{m.viewings.Len(), m.placements.Len(), m.heads.Len(), m.playlists.Len(), m.tails.Len(), m.dates.Len()}
+	const streams = maxStreamEntries
+	if want := [...]int{maxPlacements, maxPlacements, streams, streams, streams, streams}; got != want {
 		t.Errorf("the tables have %d entries, want %d", got, want)
 	}
 	for id := range uint64(maxSessions + 1) {

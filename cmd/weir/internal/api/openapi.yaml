@@ -1073,6 +1073,7 @@ components:
         draining: {type: boolean}
         full: {type: boolean, description: "It is at a limit, or has just refused a viewer for lack of room."}
         streams: {<<: *texts, description: "The paths that it serves to this edge now, up to 1,000."}
+        renumbered_playlists: {type: integer, description: Its playlists that continue those of another origin.}
         discovered: {type: boolean, description: It is known only through its agent.}
         weight: {type: integer}
         sessions: {type: integer}

@@ -28,6 +28,8 @@ type Origin struct {
 	LastError   string    `json:"last_error,omitempty"`
 	LastErrorAt time.Time `json:"last_error_at,omitzero"`
 
+	RenumberedPlaylists int `json:"renumbered_playlists,omitempty"`
+
 	Recent outcome.OriginResults `json:"recent"`
 }
 
@@ -40,6 +42,7 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
 			Full: o.Full, Streams: o.Streams, Recent: o.Recent,
+			RenumberedPlaylists: s.cfg.Balancer.PlaylistOffsets().CountAt(o.Name),
 		})
 	}
 	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })

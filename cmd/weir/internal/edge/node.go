@@ -158,6 +158,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts
+	balancer.PlaylistOffsets().Edge = n.name()
 	balancer.Uplink().Register(n.Metrics)
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "origins", Part: balancer})
 	n.lists, n.initialLists = channellist.New(balancer.SetListedSources, n.log), *c.lists
@@ -333,6 +334,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	go n.api.Run(serving)
 	defer cli.Spawn(serving, n.shareUplink)()
 	defer cli.Spawn(serving, n.store.Run)()
+	defer cli.Spawn(serving, n.shareOffsets)()
 	defer cli.Spawn(serving, n.reloader.watch)()
 	n.inherited.ReportReady(nil)
 	leading, stopLeading := context.WithCancel(serving)

@@ -26,6 +26,7 @@ func (n *Node) kinds() []storedKind {
 		{state.Bans, fromJSON(n.admission.UpdateBans), n.applySharedBans},
 		{state.Tokens, fromJSON(n.admission.MergeTokens), n.applySharedTokens},
 		{state.Drains, fromJSON(n.reloader.origins.UpdateSharedDrains), n.applySharedDrains},
+		{state.Playlists, fromJSON(n.reloader.origins.PlaylistOffsets().Merge), n.applySharedOffsets},
 	}
 	for _, t := range n.reloader.tables() {
 		all = append(all, storedKind{

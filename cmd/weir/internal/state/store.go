@@ -39,6 +39,7 @@ const (
 	Bans       File = ".bans"
 	Tokens     File = ".tokens"
 	Drains     File = ".drains"
+	Playlists  File = ".playlists"
 	Cluster    File = ".cluster"
 	Outdated   File = ".outdated" // a former Cluster, for the operator to recover
 	Thumbnails File = ".thumbnails"

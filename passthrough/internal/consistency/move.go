@@ -1,0 +1,186 @@
+package consistency
+
+import (
+	"slices"
+	"time"
+
+	"go.uber.org/zap"
+
+	"weir/proxy/cachecontrol"
+	"weir/proxy/manifest"
+	"weir/proxy/playlist"
+	"weir/proxy/renumber"
+)
+
+// An origin to which an encoder has moved starts a playlist of its own. Unlike a replica that lags, it has no media
+// from before the old playlist stopped. Its segments then get the next numbers of the old one.
+
+const (
+	// dateMargin allows for HTTP dates, which have whole seconds.
+	dateMargin = 1200 * time.Millisecond
+	// tailTTL is how long after its last request a playlist is continued.
+	tailTTL = time.Minute
+)
+
+// A continuity says how a playlist relates to the one that viewers have got under its name.
+type continuity uint8
+
+const (
+	unrelated  continuity = iota // it is served as it is
+	mayFollow                    // it has just begun, but the other one may still advance
+	renumbered                   // it follows the other one
+	leftBehind                   // the stream has moved on since it was written
+)
+
+// A tail is the end of the version of a playlist that was last served, to any client.
+type tail struct {
+	origin  string
+	last    renumber.Numbers // of its last segment
+	since   time.Time        // when it gained that
+	longest time.Duration    // segment
+	usedAt  time.Time
+}
+
+// isOverdue reports whether the playlist should have had another segment by now.
+func (e tail) isOverdue(now time.Time) bool {
+	return e.origin != "" && now.Sub(e.since) > e.longest+dateMargin
+}
+
+// tail returns the zero value if the playlist has no viewers.
+func (r *Request) tail() tail {
+	if e, _ := r.tracker.tails.Get(r.sharedID); r.tracker.Now().Sub(e.usedAt) < tailTTL {
+		return e
+	}
+	return tail{}
+}
+
+// mayHaveMoved reports whether res is the playlist of an encoder's stream, and has just missed a segment. With long
+// segments, the next origin has the stream well before that counts as a stall.
+func (r *Request) mayHaveMoved(res Response) bool {
+	e, now := r.tail(), r.tracker.Now()
+	isUnchanged := res.Manifest == nil || res.Manifest.position.Next == e.last.Sequence+1
+	isRecent := now.Sub(e.since) < 2*manifest.StallTime(e.longest)
+	return isUnchanged && isRecent && e.isOverdue(now) && r.tracker.cfg.HasEncoders()
+}
+
+// recordTail notes a response that is served. A 304 confirms the tail.
+func (r *Request) recordTail(res Response) {
+	t, m := r.tracker, res.Manifest
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	e := r.tail()
+	switch {
+	case m == nil:
+	case m.hls == nil, m.continuity == mayFollow, m.continuity == leftBehind:
+		return
+	default:
+		e.advance(res.Origin, m)
+	}
+	e.usedAt = t.Now()
+	t.tails.Add(r.sharedID, e)
+}
+
+func (e *tail) advance(origin string, m *Manifest) {
+	h, counted := m.hls, e.last.Discontinuity
+	e.longest = 0
+	for i, s := range h.Segments {
+		e.longest = max(e.longest, s.Length)
+		if s.Break && h.Sequence+uint64(i) > e.last.Sequence {
+			counted++
+		}
+	}
+	e.last = renumber.NumbersOf(h, len(h.Segments)-1)
+	if origin == e.origin { // players count the discontinuities that an origin forgets
+		e.last.Discontinuity = max(e.last.Discontinuity, counted)
+	}
+	e.origin, e.since = origin, m.changedAt
+}
+
+// followMove returns the manifest of res, renumbered if the stream has moved to its origin.
+func (r *Request) followMove(res Response) *Manifest {
+	t, m, old := r.tracker, res.Manifest, r.tail()
+	m.changedAt = r.dateOf(res)
+	offset := t.Offsets.Get(r.sharedID)
+	applies := offset.Origin == res.Origin && offset.Next(m.hls) > 0
+	wasRenumbered := old.origin != "" && old.origin == offset.Origin
+	isAhead := offset.To.Sequence > old.last.Sequence || wasRenumbered && offset.Next(m.hls) > old.last.Sequence
+	start, hasStarted := m.startAfter(old, wasRenumbered)
+	mayHaveMoved := wasRenumbered || res.Origin != old.origin && (applies || start.Sequence <= old.last.Sequence)
+	switch {
+	case applies && isAhead:
+	case hasStarted && mayHaveMoved:
+		if !old.isOverdue(t.Now()) && !t.cfg.IsDown(old.origin) {
+			m.continuity = mayFollow
+			return m
+		}
+		next := renumber.Numbers{
+			Sequence: max(old.last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.last.Discontinuity + 1,
+		}
+		offset = renumber.Offset{Origin: res.Origin, From: start, To: next}
+	case applies:
+	case wasRenumbered:
+		m.continuity = leftBehind
+		return m
+	default:
+		return m
+	}
+	return r.apply(offset, m)
+}
+
+// apply returns m with an offset, or as it is if too many playlists have one.
+func (r *Request) apply(offset renumber.Offset, m *Manifest) *Manifest {
+	t := r.tracker
+	if !t.Offsets.Use(r.sharedID, offset) {
+		t.warning.Do(func() { t.cfg.Log.Warn("too many moved playlists to renumber", zap.String("path", r.path)) })
+		return m
+	}
+	if offset.Expires.IsZero() {
+		t.cfg.Log.Info("playlist continues at another origin", zap.String("path", r.path),
+			zap.String("origin", offset.Origin), zap.Uint64("sequence", offset.To.Sequence))
+	}
+	result := parse(offset.Apply(m.text, m.hls))
+	result.continuity, result.changedAt = renumbered, m.changedAt
+	return result
+}
+
+// dateOf returns when the origin's own playlist gained its last segment, or else when that was first seen.
+func (r *Request) dateOf(res Response) time.Time {
+	age, _ := cachecontrol.FileAge(res.Header)
+	t := r.tracker
+	id := t.id(resourceKey{of: r.sharedID, host: res.Origin})
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	own, _ := t.dates.Get(id)
+	own.Move(res.Manifest.position, t.Now().Add(-age))
+	t.dates.Add(id, own)
+	return own.Since
+}
+
+// startAfter returns the segment with which an encoder has started the playlist, if that was after old stopped: the
+// last one with a discontinuity, or else the first. If isForced is set, a playlist that has merely advanced since then
+// starts with its last segment.
+func (m *Manifest) startAfter(old tail, isForced bool) (first renumber.Numbers, ok bool) {
+	h := m.hls
+	if old.origin == "" || h.Ended || !m.changedAt.After(old.since) {
+		return first, false
+	}
+	i, age := lastStart(h)
+	if !m.changedAt.Add(-age).Before(old.since.Add(-old.longest/2 - dateMargin)) {
+		return renumber.NumbersOf(h, i), true
+	}
+	return renumber.NumbersOf(h, len(h.Segments)-1), isForced && old.isOverdue(m.changedAt)
+}
+
+// lastStart returns the index of the last segment with a discontinuity, and the duration from there on. Without one,
+// it returns 0 and an estimate that includes the segments which have left the playlist.
+func lastStart(h *playlist.HLS) (index int, age time.Duration) {
+	const maxCounted = 1000
+	for i, s := range slices.Backward(h.Segments) {
+		age += s.Length
+		if s.Break {
+			return i, age
+		}
+	}
+	removed := min(max(h.Sequence, 1)-1, maxCounted) // some origins count from 1
+	return 0, age + time.Duration(removed)*h.Segments[0].Length
+}

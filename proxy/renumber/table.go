@@ -1,0 +1,97 @@
+package renumber
+
+import (
+	"cmp"
+	"maps"
+	"sync"
+	"time"
+)
+
+const (
+	// maxOffsets limits a Table, at about 200 bytes for an entry.
+	maxOffsets = 2048
+	// TTL is how long an offset outlasts its last renewal. A use after half of that time renews it.
+	TTL = 10 * time.Minute
+)
+
+// Offsets holds offsets by a hash of their playlist's name.
+type Offsets = map[uint64]Offset
+
+// A Table is one edge's copy of the offsets. It is safe for concurrent use.
+type Table struct {
+	Edge    string        // the name of this edge; set before use
+	Changed chan struct{} // signals that this edge has set or renewed an offset; capacity 1
+
+	mu      sync.Mutex
+	offsets Offsets
+}
+
+// NewTable returns an empty table.
+func NewTable() *Table { return &Table{Changed: make(chan struct{}, 1), offsets: Offsets{}} }
+
+// Get returns the offset of a playlist, or the zero value.
+func (t *Table) Get(id uint64) Offset {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if o := t.offsets[id]; time.Now().Before(o.Expires) {
+		return o
+	}
+	return Offset{}
+}
+
+// Use stores a new offset, or keeps the result of Get from expiring. It reports false if the table has no room.
+func (t *Table) Use(id uint64, o Offset) bool {
+	if time.Until(o.Expires) > TTL/2 {
+		return true
+	}
+	o.Edge, o.Expires = t.Edge, time.Now().Add(TTL).Truncate(time.Second)
+	t.Merge(Offsets{id: o})
+	if t.Get(id).Origin == "" {
+		return false
+	}
+	select {
+	case t.Changed <- struct{}{}:
+	default:
+	}
+	return true
+}
+
+// Merge adds the offsets of another edge or process. Of two for one playlist, that with the higher numbers wins, so
+// that all edges agree and no playlist moves backward.
+func (t *Table) Merge(offsets Offsets) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dropExpired()
+	for id, o := range offsets {
+		old, exists := t.offsets[id]
+		isNewer := cmp.Or(cmp.Compare(o.To.Sequence, old.To.Sequence), cmp.Compare(old.From.Sequence, o.From.Sequence),
+			cmp.Compare(o.To.Discontinuity, old.To.Discontinuity), o.Expires.Compare(old.Expires)) > 0
+		hasRoom := exists || len(t.offsets) < maxOffsets
+		if isNewer && hasRoom && time.Now().Before(o.Expires) {
+			t.offsets[id] = o
+		}
+	}
+}
+
+// All returns a copy of the offsets.
+func (t *Table) All() Offsets {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.dropExpired()
+	return maps.Clone(t.offsets)
+}
+
+// CountAt returns how many playlists of an origin are renumbered.
+func (t *Table) CountAt(origin string) (n int) {
+	for _, o := range t.All() {
+		if o.Origin == origin {
+			n++
+		}
+	}
+	return n
+}
+
+func (t *Table) dropExpired() {
+	now := time.Now()
+	maps.DeleteFunc(t.offsets, func(_ uint64, o Offset) bool { return !now.Before(o.Expires) })
+}
