@@ -112,3 +112,13 @@ func failedTest(reason stream.FailureReason, text string) stream.SourceTestResul
 		Status: stream.Status{State: stream.Failed, Reason: reason, Since: now, LastError: text, LastErrorAt: now},
 	}
 }
+
+// UncountedListeners implements icecast.ListenersFunc. It is internal to Weir.
+func (s *Splitter) UncountedListeners(mount string) (n int) {
+	for _, f := range s.env.Feeds.AtPath(mount) {
+		if f.IsResponse() && f.State() == live.Up {
+			n += f.Stats().Viewers - 1 // the origin counts the pull, which may be that of another edge
+		}
+	}
+	return n
+}

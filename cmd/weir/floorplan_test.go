@@ -18,7 +18,8 @@ const (
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
 		"proxy/declaration proxy/outcome proxy/roster proxy/uplink "
 	contract  = " proxy " + state
-	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest "
+	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest " +
+		"proxy/icecast "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 

@@ -19,6 +19,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/egress"
 	"weir/proxy/forward"
+	"weir/proxy/icecast"
 	"weir/proxy/login"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
@@ -50,12 +51,13 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	body := httpclient.NewRetryableBody(req.Body)
-	res, err := b.router.roundTrip(req, body)
+	best, err := b.router.route(req, body, req.URL.Path)
 	body.Release(err == nil)
 	if err != nil {
 		b.hintAtGroups(req.URL.Path, err)
 		return nil, err
 	}
+	res := best.res
 	switch _, isDuplex := res.Body.(io.Writer); {
 	case isDuplex, req.Method == http.MethodHead:
 	case forward.IsBuffered(res.Body):
@@ -85,9 +87,10 @@ type httpRouter struct {
 // prefetchHeadroom is how many places a prefetch leaves at an origin with a limit, for a viewer's audio and video.
 const prefetchHeadroom = 2
 
-func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBody) (*http.Response, error) {
+// route sends req to the origins that serve path, and returns the attempt whose response is to be served.
+func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, path string) (httpAttempt, error) {
 	q := selectionCriteria{
-		protocol: httpProtocol, path: req.URL.Path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
+		protocol: httpProtocol, path: path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
 	}
 	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
 		q.headroom = prefetchHeadroom
@@ -108,7 +111,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	}
 	origins, err := hr.table.candidates(q)
 	if err != nil {
-		return nil, err
+		return httpAttempt{}, err
 	}
 	rr.origins = origins
 	if mirrors != nil || len(rr.origins) > 1 {
@@ -117,7 +120,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	}
 	best := rr.run()
 	if best.res == nil {
-		return nil, rr.failure()
+		return best, rr.failure()
 	}
 	outcome.TraceOf(req.Context()).SetSupplier(best.o.name, false)
 	if search.OfHTTP(best.res).Verdict != search.Broken && best.res.StatusCode != http.StatusServiceUnavailable {
@@ -125,6 +128,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	}
 	if mirrors != nil {
 		rr.remember(best, mirrors)
+		rr.joinIcecastPages(best)
 	}
 	if best.manifest == nil && !forward.IsBuffered(best.res.Body) && hr.opts.Failover.Has("http") {
 		hr.makeResumable(req, best.res, best.o, q)
@@ -132,7 +136,7 @@ func (hr *httpRouter) roundTrip(req *http.Request, body *httpclient.RetryableBod
 	if mirrors != nil && rr.stream == nil && req.Method == http.MethodGet {
 		hr.streams.Sniff(req.URL.Path, best.res)
 	}
-	return best.res, nil
+	return best, nil
 }
 
 // clientOf returns the address by which the viewer of req is placed at an origin. It is the zero value if the cache or
@@ -149,6 +153,10 @@ func (hr *httpRouter) clientOf(req *http.Request) netip.Addr {
 // useMirrors prepares the request for a pool of several origins, and adds to q what is known about them.
 func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, client netip.Addr) {
 	hr, req := rr.router, rr.req
+	if forward.IsIcecastSource(req) {
+		rr.isNewMount = hr.placeIcecastSource(req, mirrors, q)
+		return
+	}
 	if isGetOrHead(req) && rr.body.IsEmpty() && hr.opts.Failover.Has("http") {
 		rr.pool = mirrors
 		rr.pool.budget.credit(retryRatio)
@@ -159,6 +167,7 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 			q.stickyKey += "\x00" + client.String()
 		}
 	}
+	q.stickyKey = cmp.Or(icecast.AdminMount(req.URL), q.stickyKey)
 	if resource, ok := hr.resourceOf(req, rr.body); ok {
 		rr.search, rr.isSearchable = hr.table.newSearch(mirrors, resource), true
 		q.locate(rr.search)

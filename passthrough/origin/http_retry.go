@@ -38,6 +38,7 @@ type retryableRequest struct {
 	search       *search.Search
 	isSearchable bool // other origins may be asked after a response
 	session      search.Session
+	isNewMount   bool // see placeIcecastSource
 
 	// These are set before search.Run asks any origin.
 	race      *search.Race[httpAttempt]

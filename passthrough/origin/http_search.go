@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"path"
 	"strings"
 	"time"
 
@@ -12,6 +13,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/icecast"
 	"weir/proxy/playlist"
 	"weir/proxy/search"
 )
@@ -59,7 +61,9 @@ func (hr *httpRouter) resourceOf(req *http.Request, body *httpclient.RetryableBo
 	if hr.opts.Host == "preserve" {
 		r.Host = req.Host
 	}
-	switch kind := playlist.Of(r.Path); {
+	switch kind, mount := playlist.Of(r.Path), icecast.AdminMount(req.URL); {
+	case mount != "":
+		r.Path, r.Query = path.Dir(r.Path), mount
 	case req.Method == http.MethodPost, hr.streams.IsManifest(r.Path):
 		r.Kind, r.Query = search.Manifest, consistency.SelectingQuery(req.URL)
 	case playlist.MayBeContinuous(r.Path):
@@ -135,6 +139,9 @@ func (rr *retryableRequest) remember(a httpAttempt, pool *pool) {
 	hr.downloads.Record(rr.req, a.res, a.o.name)
 	if segment := response.LastSegment(rr.req.URL); segment != "" {
 		rr.search.Lists(segment)
+	}
+	if rr.isNewMount && search.OfHTTP(a.res).Verdict == search.Full {
+		hr.recorder.markFull(a.o, sourceLimitTTL)
 	}
 	if rr.isSearchable && isProgressive(rr.search.Resource, a.res) {
 		a.o.listStream(rr.ctx, rr.req.URL.Path)

@@ -42,6 +42,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/httprule"
+	"weir/proxy/icecast"
 	"weir/proxy/inherit"
 	"weir/proxy/outcome"
 	"weir/proxy/roster"
@@ -74,6 +75,8 @@ type Config struct {
 
 	// Roster is nil outside a cluster with keys. It is internal to Weir.
 	Roster *roster.Roster
+	// Listeners corrects the status of an Icecast origin. It may be nil, and is internal to Weir.
+	Listeners icecast.ListenersFunc
 }
 
 // A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].

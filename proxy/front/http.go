@@ -16,6 +16,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/forward"
 	"weir/proxy/httprule"
+	"weir/proxy/icecast"
 	"weir/proxy/outcome"
 )
 
@@ -184,7 +185,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	} else { // net/http reads its Request again, such as Body to find unread bytes, and a handler may change that
 		r = r.WithContext(ctx)
 	}
-	f.cfg.Handler.ServeHTTP(w, r)
+	icecast.Serve(f.cfg.Handler, w, r, f.cfg.Listeners)
 	isComplete = s.guard.finish()
 	if s.finish() || !isComplete { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)

@@ -65,6 +65,8 @@ func OfHTTP(res *http.Response) Answer {
 	switch server := res.Header.Get("Server"); {
 	case server == "mediamtx" && (status == http.StatusInternalServerError || status == http.StatusBadRequest):
 		verdict = Full // at maxReaders, for HLS and WHEP
+	case strings.HasPrefix(server, "Icecast") && status == http.StatusBadRequest: // for a command about another's mount
+		verdict = Lacks
 	case status != http.StatusForbidden:
 	case strings.HasPrefix(server, "Icecast"): // at max-listeners; it asks for a password with 401
 		verdict = Full

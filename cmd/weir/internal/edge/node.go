@@ -201,6 +201,9 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		cfg.Peer = n.Peers.VerifyPeerToken
 		cfg.PeerRTSP, cfg.PeerHTTP = n.Peers.PeerListeners()
 	}
+	if n.splitter != nil {
+		cfg.Listeners = n.splitter.UncountedListeners
+	}
 	n.Front, err = front.New(cfg)
 	if err != nil {
 		return err
