@@ -119,6 +119,10 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 		rr.search.Pool = rr.candidates
 	}
 	best := rr.run()
+	if res := rr.bridge(best); res != nil {
+		best.close()
+		return httpAttempt{res: res}, nil
+	}
 	if best.res == nil {
 		return best, rr.failure()
 	}
@@ -174,6 +178,12 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 	}
 	q.prefer, rr.session = hr.streams.SessionOrigin(req, mirrors.id)
 	q.isUnknown = q.isUnknown && rr.session != search.KnownSession
+	if to := rr.stream.MovedTo(); to != "" {
+		q.prefer, rr.session = to, search.NoSession
+		if !rr.stream.IsManifest() { // it lacks the last segments before the move, but has not lost the stream
+			return
+		}
+	}
 	if req.Method == http.MethodGet && q.prefer == "" && !rr.stream.IsManifest() {
 		q.prefer = hr.downloads.MirrorOf(req)
 	}

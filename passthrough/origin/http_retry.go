@@ -191,6 +191,11 @@ func (rr *retryableRequest) errors() []error {
 func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient.HeaderTimeout) (a httpAttempt) {
 	a.o = o
 	a.err = rr.send(ctx, &a, w)
+	if a.err == nil && rr.stream.HasRegistered(a.manifest) {
+		a.close()
+		a = httpAttempt{o: o}
+		a.err = rr.send(ctx, &a, w)
+	}
 	isAbandoned := ctx.Err() != rr.ctx.Err() || errors.Is(a.err, httpclient.ErrHedged)
 	if a.err != nil && !isAbandoned {
 		rr.addError(a.err)

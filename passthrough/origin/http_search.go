@@ -126,6 +126,19 @@ func (rr *retryableRequest) answerOf(a httpAttempt) search.Answer {
 	return answer
 }
 
+// bridge returns the response of [consistency.Request.Bridge] if no origin has the playlist, or else nil.
+func (rr *retryableRequest) bridge(best httpAttempt) *http.Response {
+	isMissing := best.res == nil || search.OfHTTP(best.res).Verdict == search.Lacks
+	if !isMissing || rr.req.Method != http.MethodGet {
+		return nil
+	}
+	res := rr.stream.Bridge()
+	if res != nil {
+		res.Request = rr.req
+	}
+	return res
+}
+
 var errAtLimit = &proxy.Refusal{Reason: proxy.Full, RetryAfter: retryAfter}
 
 // remember records what the response to serve says about later requests: the sessions that it starts, and the origin

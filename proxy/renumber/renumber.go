@@ -23,8 +23,9 @@ type Offset struct {
 	From   Numbers `json:"from"` // of the first segment after the move, at the origin
 	To     Numbers `json:"to"`   // of the same segment, for viewers
 
-	Expires time.Time `json:"expires"`
-	Edge    string    `json:"edge"` // that has last set or renewed it
+	Segments uint64    `json:"segments"` // a hash of their name without the number
+	Expires  time.Time `json:"expires"`
+	Edge     string    `json:"edge"` // that has last set or renewed it
 }
 
 // Numbers are the media sequence number and the discontinuity sequence number of a segment (RFC 8216 §3, §6.2.1).

@@ -22,12 +22,15 @@ type Table struct {
 	Edge    string        // the name of this edge; set before use
 	Changed chan struct{} // signals that this edge has set or renewed an offset; capacity 1
 
-	mu      sync.Mutex
-	offsets Offsets
+	mu         sync.Mutex
+	offsets    Offsets
+	bySegments map[uint64]uint64 // keys of offsets
 }
 
 // NewTable returns an empty table.
-func NewTable() *Table { return &Table{Changed: make(chan struct{}, 1), offsets: Offsets{}} }
+func NewTable() *Table {
+	return &Table{Changed: make(chan struct{}, 1), offsets: Offsets{}, bySegments: map[uint64]uint64{}}
+}
 
 // Get returns the offset of a playlist, or the zero value.
 func (t *Table) Get(id uint64) Offset {
@@ -37,6 +40,21 @@ func (t *Table) Get(id uint64) Offset {
 		return o
 	}
 	return Offset{}
+}
+
+// OfSegments is Get for the playlist with the given Offset.Segments.
+func (t *Table) OfSegments(segments uint64) Offset {
+	t.mu.Lock()
+	id := t.bySegments[segments]
+	t.mu.Unlock()
+	return t.Get(id)
+}
+
+// IsEmpty reports whether the table is known to have no offset.
+func (t *Table) IsEmpty() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return len(t.offsets) == 0
 }
 
 // Use stores a new offset, or keeps the result of Get from expiring. It reports false if the table has no room.
@@ -68,7 +86,7 @@ func (t *Table) Merge(offsets Offsets) {
 			cmp.Compare(o.To.Discontinuity, old.To.Discontinuity), o.Expires.Compare(old.Expires)) > 0
 		hasRoom := exists || len(t.offsets) < maxOffsets
 		if isNewer && hasRoom && time.Now().Before(o.Expires) {
-			t.offsets[id] = o
+			t.offsets[id], t.bySegments[o.Segments] = o, id
 		}
 	}
 }
@@ -94,4 +112,5 @@ func (t *Table) CountAt(origin string) (n int) {
 func (t *Table) dropExpired() {
 	now := time.Now()
 	maps.DeleteFunc(t.offsets, func(_ uint64, o Offset) bool { return !now.Before(o.Expires) })
+	maps.DeleteFunc(t.bySegments, func(segments, id uint64) bool { return t.offsets[id].Segments != segments })
 }

@@ -1,6 +1,8 @@
 package consistency
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"slices"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/renumber"
+	"weir/proxy/search"
 )
 
 // An origin to which an encoder has moved starts a playlist of its own. Unlike a replica that lags, it has no media
@@ -18,6 +21,8 @@ import (
 const (
 	// dateMargin allows for HTTP dates, which have whole seconds.
 	dateMargin = 1200 * time.Millisecond
+	// moveTimeout is how long an encoder may take to leave an origin that hangs.
+	moveTimeout = 6 * time.Second
 	// tailTTL is how long after its last request a playlist is continued.
 	tailTTL = time.Minute
 )
@@ -52,6 +57,24 @@ func (r *Request) tail() tail {
 		return e
 	}
 	return tail{}
+}
+
+// sharedHash returns an ID of a name that is the same at all edges.
+func (r *Request) sharedHash(name string) uint64 {
+	digest := sha256.Sum256([]byte(r.host + name))
+	return binary.BigEndian.Uint64(digest[:])
+}
+
+// MovedTo returns the origin to which the stream of a playlist or segment has moved, or "". That outranks a session,
+// whose origin has older media under the same names. r may be nil.
+func (r *Request) MovedTo() string {
+	switch {
+	case r == nil, r.tracker.Offsets.IsEmpty():
+		return ""
+	case r.IsManifest():
+		return r.tracker.Offsets.Get(r.sharedID).Origin
+	}
+	return r.tracker.Offsets.OfSegments(r.sharedHash(search.Family(r.path))).Origin
 }
 
 // mayHaveMoved reports whether res is the playlist of an encoder's stream, and has just missed a segment. With long
@@ -117,6 +140,7 @@ func (r *Request) followMove(res Response) *Manifest {
 			Sequence: max(old.last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.last.Discontinuity + 1,
 		}
 		offset = renumber.Offset{Origin: res.Origin, From: start, To: next}
+		offset.Segments = r.sharedHash(search.Family(res.LastSegment(r.url)))
 	case applies:
 	case wasRenumbered:
 		m.continuity = leftBehind

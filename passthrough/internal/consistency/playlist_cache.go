@@ -25,8 +25,9 @@ type cachedPlaylist struct {
 	*Manifest
 	streamID  uint64
 	origin    string
-	at        time.Time // when it was served
-	headersID uint64    // see Request.headersID
+	at        time.Time   // when it was served
+	headersID uint64      // see Request.headersID
+	header    http.Header // nil unless the stream may move; see Request.Bridge
 }
 
 func (r *Request) cachedID(origin string) uint64 {
@@ -43,6 +44,10 @@ func (r *Request) cacheManifest(res Response) {
 	if m.position.IsEnded || len(m.text) > maxCachedPlaylistBytes {
 		return
 	}
+	var header http.Header
+	if m.hls != nil && t.cfg.HasEncoders() {
+		header = res.Header.Clone()
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var newest manifest.Progress
@@ -52,7 +57,7 @@ func (r *Request) cacheManifest(res Response) {
 	if !newest.Supersedes(m.position, false, now) {
 		kept := *m
 		kept.hls = nil
-		t.lastPlaylists.Add(r.cachedID(res.Origin), cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID})
+		t.lastPlaylists.Add(r.cachedID(res.Origin), cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID, header})
 	}
 }
 
@@ -112,6 +117,30 @@ func (r *Request) serveCached(res Response) bool {
 	res.Header.Del("Etag")
 	res.Header.Del("Last-Modified")
 	return true
+}
+
+// Bridge returns the playlist that the client has last seen, or nil, in place of a 404 or an error. That is while its
+// origin has just died, and the encoder's next origin has yet to finish a segment. ffmpeg gives up after a failed
+// reload. r may be nil.
+func (r *Request) Bridge() *http.Response {
+	if !r.IsManifest() || r.hasDirectives {
+		return nil
+	}
+	t := r.tracker
+	l, _ := t.lastPlaylists.Get(r.cachedID(r.seenAt))
+	if l.header == nil || t.Now().Sub(r.seen.Since) > manifest.StallTime(r.target)+moveTimeout || !t.cfg.IsDown(l.origin) {
+		return nil
+	}
+	name, query, _ := strings.Cut(l.last, "?")
+	isImpersonal := path.Dir(name) == "." && strings.Contains(r.url.RawQuery, query)
+	if l.headersID != r.headersID && !isImpersonal {
+		return nil
+	}
+	res := Response{Response: &http.Response{Header: l.header.Clone(), Body: http.NoBody, ProtoMajor: 1, ProtoMinor: 1}}
+	res.Header.Del("Date")
+	res.replaceBody(l.text)
+	t.Withheld.Add(1)
+	return res.Response
 }
 
 // replaceBody makes res the response with another playlist. It keeps the validators.

@@ -1,8 +1,6 @@
 package consistency
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"net/http"
 	"net/netip"
 	"net/url"
@@ -57,8 +55,7 @@ func (r *Request) identifyManifest(req *http.Request) {
 	t, query := r.tracker, req.URL.RawQuery
 	name := resourceKey{pool: r.pool, host: r.host, path: proxy.OriginalPath(req.URL), query: SelectingQuery(req.URL)}
 	r.id = t.id(name)
-	digest := sha256.Sum256([]byte(name.host + name.path + "?" + srsSession.Strip(name.query)))
-	r.sharedID = binary.BigEndian.Uint64(digest[:])
+	r.sharedID = r.sharedHash(name.path + "?" + srsSession.Strip(name.query))
 	r.viewingID = t.id(resourceKey{of: r.id, client: r.client})
 	credentials := strings.Join(slices.Concat(req.Header["Authorization"], req.Header["Cookie"]), "\n")
 	r.cacheID = t.id(resourceKey{of: r.id, query: deliveryDirectives.Strip(query), credentials: credentials})

@@ -1,6 +1,7 @@
 package consistency
 
 import (
+	"bytes"
 	"iter"
 	"net/http"
 	"net/url"
@@ -100,6 +101,13 @@ func (r *Request) RecordSessions(req *http.Request, res Response) {
 			r.tracker.issue(r.tracker.pairID(r.pool, pair), res.Origin)
 		}
 	}
+}
+
+// HasRegistered reports whether m is the response of SRS to a session of another origin: a multivariant playlist
+// that lists the requested URL. A player cannot use it in a reload, but the next response is the media playlist. m may
+// be nil.
+func (r *Request) HasRegistered(m *Manifest) bool {
+	return m != nil && srsSession.Has(r.url.RawQuery) && bytes.Contains(m.text, []byte("#EXT-X-STREAM-INF"))
 }
 
 // issue records that origin has issued the session with the given ID.

@@ -82,7 +82,10 @@ func TestPlaylistReferences(t *testing.T) {
 }
 
 func newTestTracker() *Tracker {
-	return NewTracker(Config{Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
+	return NewTracker(Config{
+		IsDown: func(string) bool { return false }, HasEncoders: func() bool { return true },
+		Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
+	})
 }
 
 func TestStreamTablesAreBounded(t *testing.T) {
