@@ -87,8 +87,10 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 	if info.Class == media.LiveMPD {
 		c.live.RecordStart(info.Pieces, host, info.Begun)
 	}
-	if ch.Restarted {
+	if ch.Restarted || ch.Reuses {
 		c.live.RecordStart(ch.Stale, host, now)
+	}
+	if ch.Restarted {
 		c.metrics.restarts.inc()
 		c.log.Info("stream restarted; its cached segments will be revalidated", zap.String("path", m.Path))
 	}

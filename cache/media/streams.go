@@ -40,6 +40,7 @@ type playlistChange struct {
 	Listed    []keys.RequestTarget // newly listed URIs, whose cached errors are obsolete
 	Next      []keys.RequestTarget // URIs to prefetch, newest last; empty if the stream has no recent viewers
 	Restarted bool                 // the stream has restarted
+	Reuses    bool                 // it has begun to reuse the names of segments, as after a move to another origin
 	Stale     []keys.RequestTarget // URIs or directories whose content a restart or name reuse may have changed
 	Suspect   []keys.RequestTarget // URIs that a restart may have changed while the playlist was not fetched
 	Ranges    rangesByFile         // newly listed byte ranges
@@ -79,7 +80,11 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 	case restartedStream:
 		return s.restart(t, m, now)
 	}
-	c := playlistChange{Stale: append(s.reusedURIs(t, m), t.rewrittenURIs(m, now)...)}
+	if m.Turn != "" && m.Turn != t.discontinuity {
+		t.isReusing = false
+	}
+	reused := s.reusedURIs(t, m)
+	c := playlistChange{Stale: append(reused, t.rewrittenURIs(m, now)...), Reuses: reused != nil && !t.isReusing}
 	if m.Live() && !t.newest.Live() { // a new broadcast can look like the one that has ended
 		c.Stale = append(c.Stale, t.uris()...)
 	}
@@ -90,7 +95,7 @@ func (s *StreamTracker) Update(name string, m *PlaylistSummary, now time.Time) p
 		c.Next = t.toPrefetch(m)
 	}
 	if t.isAdvancedBy(m) {
-		t.advanced = now
+		t.advanced, t.isReusing = now, reused != nil
 	}
 	added, rewritten := m.ranges.since(t.newest.ranges)
 	if m.Class != t.newest.Class { // the files have stopped growing, or grow again

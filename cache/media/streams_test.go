@@ -195,6 +195,21 @@ func TestStreamsWrappingSegmentNames(t *testing.T) {
 		[]string{"/live/0.ts"})
 }
 
+// Each viewer of SRS has its own URLs, and each must notice that the next origin reuses the names.
+func TestStreamsReusedNamesInSessions(t *testing.T) {
+	s := NewStreamTracker(10, 1<<20)
+	for n, name := range []string{"0", "1", "2", "0", "1", "#EXT-X-DISCONTINUITY\n0"} {
+		for _, query := range []string{"?ctx=a", "?ctx=b"} {
+			text := fmt.Sprintf("#EXTM3U\n#EXT-X-TARGETDURATION:9\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXTINF:9,\n%s.ts%s\n", n,
+				name, query)
+			c := s.Update(livePath+query, parseHLS(t, text), atSecond(0))
+			if (len(c.Stale) == 1) != (n >= 3) || c.Reuses != (n == 3 || n == 5) {
+				t.Errorf("segment %d of %s: %+v", n, query, c)
+			}
+		}
+	}
+}
+
 func TestStreamsDelta(t *testing.T) {
 	s := NewStreamTracker(10, 1<<20)
 	full, delta := parseHLS(t, string(readFixture(t, "gohlslib-ll.m3u8"))),

@@ -30,6 +30,8 @@ type trackedStream struct {
 
 	recent    [32]int64 // VOD only: ring of the last requested sequence numbers, each plus 1
 	recentPos int
+
+	isReusing bool // its last new segments had the names of earlier ones, and no discontinuity has followed
 }
 
 // A listedSegment is a segment and the time when it first appeared in the playlist. Its RequestTarget is zero for a gap
@@ -163,7 +165,10 @@ func (s *StreamTracker) reusedURIs(t *trackedStream, m *PlaylistSummary) []keys.
 	for i, to := range m.Segments {
 		i := int64(i)
 		p, ok := s.segments[t.indexKey(to)]
-		if !ok || p.playlist != t.name || p.number == unnumbered || p.number == m.First+i {
+		if ok && p.playlist != t.name {
+			p.number, ok = t.earlierNumberOf(to, m.First+i)
+		}
+		if !ok || p.number == unnumbered || p.number == m.First+i {
 			continue
 		}
 		ranges := path(i-1) == to.Path || path(i+1) == to.Path || path(p.number-m.First) == to.Path
@@ -172,6 +177,21 @@ func (s *StreamTracker) reusedURIs(t *trackedStream, m *PlaylistSummary) []keys.
 		}
 	}
 	return stale
+}
+
+// earlierNumberOf returns another number under which the playlist has had a segment that it lists for the first time.
+// The tracker's index does not know that if each viewer has a playlist URL of its own.
+func (t *trackedStream) earlierNumberOf(segment keys.RequestTarget, number int64) (_ int64, ok bool) {
+	const maxNew = 16 // each costs a scan
+	if number <= t.newest.Last || number > t.newest.Last+maxNew {
+		return 0, false
+	}
+	for n, listed := range t.segments {
+		if listed.RequestTarget == segment {
+			return n, true
+		}
+	}
+	return 0, false
 }
 
 // isWatched reports whether the stream is live and a viewer requested any of it within two target durations.
