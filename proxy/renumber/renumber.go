@@ -74,16 +74,16 @@ func (o Offset) Apply(text []byte, h *playlist.HLS) []byte {
 		first = Numbers{o.To.Sequence + h.Sequence - o.From.Sequence, o.To.Discontinuity + later}
 	}
 	var out bytes.Buffer
-	sequence := h.Sequence
-	for line := range strings.Lines(string(text)) {
+	fmt.Fprintf(&out, "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.Sequence,
+		first.Discontinuity)
+	sequence, isMarked := h.Sequence, false
+	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
 		tag, _, _ := strings.Cut(strings.TrimSpace(line), ":")
 		switch {
-		case strings.HasSuffix(tag, "#EXTM3U"):
-			fmt.Fprintf(&out, "%s#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", line, first.Sequence,
-				first.Discontinuity)
-		case tag == "#EXT-X-MEDIA-SEQUENCE", tag == "#EXT-X-DISCONTINUITY-SEQUENCE":
+		case tag == "#EXTM3U", tag == "#EXT-X-MEDIA-SEQUENCE", tag == "#EXT-X-DISCONTINUITY-SEQUENCE":
 		case tag == "#EXT-X-DISCONTINUITY" && sequence <= o.From.Sequence:
-		case tag == "#EXTINF" && sequence == o.From.Sequence:
+		case tag == "#EXTINF" && sequence == o.From.Sequence && !isMarked:
+			isMarked = true
 			out.WriteString("#EXT-X-DISCONTINUITY\n" + line)
 		case sequence >= o.From.Sequence || !isOfOneSegment(tag):
 			out.WriteString(line)
@@ -95,9 +95,7 @@ func (o Offset) Apply(text []byte, h *playlist.HLS) []byte {
 	return out.Bytes()
 }
 
-func isURI(line string) bool {
-	return line != "" && !strings.HasPrefix(strings.TrimPrefix(line, "\ufeff"), "#")
-}
+func isURI(line string) bool { return line != "" && line[0] != '#' }
 
 func isOfOneSegment(tag string) bool {
 	return isURI(tag) || slices.Contains([]string{"#EXTINF", "#EXT-X-PROGRAM-DATE-TIME", "#EXT-X-GAP"}, tag)

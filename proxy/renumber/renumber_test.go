@@ -60,3 +60,17 @@ func TestTablesAgreeAndExpire(t *testing.T) {
 		}
 	})
 }
+
+func FuzzApply(f *testing.F) {
+	f.Add(text("SEQ:1 +a1 BREAK +a2"))
+	f.Fuzz(func(t *testing.T, in string) {
+		o := Offset{From: Numbers{2, 1}, To: Numbers{100, 3}}
+		h, err := playlist.ReadHLS([]byte(in))
+		if err != nil || !IsPossible(h) || o.Next(h) == 0 {
+			return
+		}
+		if out := o.Apply([]byte(in), h); len(out) > len(in)+128 {
+			t.Errorf("%d bytes become %d", len(in), len(out))
+		}
+	})
+}
