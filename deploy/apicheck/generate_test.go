@@ -43,7 +43,8 @@ func isInternal(importPath string) bool {
 		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
 		"proxy/pathrule", "proxy/outcome", "proxy/roster", "proxy/declaration", "proxy/proxytest/audience",
 		"proxy/hashlru", "proxy/verdict", "proxy/uplink",
-		"proxy/manifest", "proxy/manifesturi", "proxy/egress", "proxy/s3", "proxy/search", "proxy/optional":
+		"proxy/manifest", "proxy/manifesturi", "proxy/egress", "proxy/s3", "proxy/search", "proxy/optional",
+		"proxy/renumber", "proxy/icecast":
 		return true
 	}
 	return strings.Contains(importPath+"/", "/internal/")

@@ -5,8 +5,10 @@ package media
 import (
 	"io"
 	"net/http"
+	"net/url"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,4 +57,52 @@ func TestIcecastEncoderThroughEdge(t *testing.T) {
 			t.Errorf("-mode %s: want %s, but ffmpeg says %s", mode, want, out)
 		}
 	}
+}
+
+// A mount works through the edge wherever it is. Here, each has come directly to one of two origins.
+func TestIcecastMountsAtTwoOrigins(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "icecast2", "icecast2")
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	login := "source:" + url.PathEscape(harness.IcecastPassword) + "@"
+	encode := func(to string) *proxytest.Process {
+		return proxytest.Start(t, exec.Command("ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "sine", "-b:a", "320k",
+			"-content_type", "audio/mpeg", "-f", "mp3", "-password", harness.IcecastPassword, "icecast://"+to))
+	}
+	await := func(url, text string) {
+		t.Helper()
+		proxytest.WaitFor(t, url+" has "+text, func() bool {
+			ok, _ := harness.ResponseContains("http://"+url, "200", text)
+			return ok
+		})
+	}
+	flags, mounts := []string{"-mode", "splitter,cache,passthrough", "-http=127.0.0.1:0"}, []string{"/a", "/b"}
+	for _, mount := range mounts {
+		origin := proxytest.ClosedAddr(t)
+		proxytest.Start(t, exec.Command("icecast2", "-c", harness.IcecastConfig(t, origin)))
+		await(origin+"/status-json.xsl", "icestats")
+		encode(origin + mount)
+		await(origin+"/status-json.xsl", origin+mount)
+		flags = append(flags, "-origin", "http://"+origin)
+	}
+	edge := harness.StartNode(t, flags...).Front.HTTPAddr().String()
+	for _, mount := range slices.Repeat(mounts, 4) {
+		if rival := encode(edge + mount); rival.Wait() == nil || !strings.Contains(rival.Output(), "403") {
+			t.Fatalf("a second encoder of %s: %s", mount, rival.Output())
+		}
+		for page, want := range map[string]string{
+			mount + ".m3u": edge + mount, mount + ".xspf": edge + mount, "/status-json.xsl": edge + mount,
+			"/admin/metadata?mode=updinfo&song=x&mount=" + mount: "successful",
+		} {
+			if ok, got := harness.ResponseContains("http://"+login+edge+page, "200", want); !ok {
+				t.Errorf("%s lacks %s: %s", page, want, got)
+			}
+		}
+		res, err := http.Get("http://" + edge + mount)
+		proxytest.Must(t, err)
+		defer res.Body.Close()
+		go io.Copy(io.Discard, res.Body) //nolint:errcheck // until it is closed
+	}
+	await(login+edge+"/admin/listclients?mount=/a", "<Listeners>1<")
+	await(edge+"/status-json.xsl?mount=/a", `"listeners":4`)
 }

@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
 	"github.com/bluenviron/gortmplib/pkg/message"
 
 	"weir/cmd/weir/internal/harness"
@@ -35,15 +36,20 @@ type ingestPool struct {
 	mu       sync.Mutex
 	accepted map[string][]string // by stream: the origins that have accepted it, in order
 	refused  int
+	banned   string // the stream that on_update ends
 }
 
-func newIngestPool(t *testing.T, size int) *ingestPool {
+func newIngestPool(t *testing.T, size int, hooks ...string) *ingestPool {
 	p := &ingestPool{t: t, servers: map[string]*proxytest.Process{}, accepted: map[string][]string{}}
 	hook := httptest.NewServer(http.HandlerFunc(p.onPublish))
 	t.Cleanup(hook.Close)
 	for range size {
 		addr := proxytest.Host() + harness.RTMPPort
-		cmd := harness.NginxRTMP(t, addr, 4096, "on_publish "+hook.URL+"/"+addr+";")
+		directives := "notify_update_timeout 1s;"
+		for _, name := range append(hooks, "on_publish") {
+			directives += name + " " + hook.URL + "/" + addr + ";"
+		}
+		cmd := harness.NginxRTMP(t, addr, 4096, directives)
 		p.servers[addr] = proxytest.Start(t, cmd)
 		t.Cleanup(p.servers[addr].Kill) // it may be frozen
 		proxytest.WaitFor(t, "nginx listens", func() bool { return harness.Connect(addr) == nil })
@@ -56,6 +62,12 @@ func (p *ingestPool) onPublish(w http.ResponseWriter, r *http.Request) {
 	name := r.FormValue("name")
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if r.FormValue("call") != "publish" {
+		if name == p.banned {
+			w.WriteHeader(http.StatusForbidden)
+		}
+		return
+	}
 	if r.FormValue("key") != "good" {
 		p.refused++
 		w.WriteHeader(http.StatusForbidden)
@@ -276,9 +288,13 @@ func TestForwardedEncoderReturnsToItsOrigin(t *testing.T) {
 }
 
 // An origin does not notice an upgrade. The new process lists, moves and disconnects the encoders of the old one.
+// They can move to an origin that the old process has never had.
 func TestUpgradeKeepsForwardedEncoder(t *testing.T) {
 	t.Parallel()
 	pool := newIngestPool(t, 2)
+	urls := []string{pool.flags[1], pool.flags[3]}
+	config := proxytest.File(t, "weir.yaml", []byte("origin: "+urls[0]))
+	pool.flags = []string{"-config", config}
 	e := pool.startEdge()
 	e.encode("show")
 	first, pid := pool.awaitPublish("show", 1)[0], 0
@@ -293,8 +309,10 @@ func TestUpgradeKeepsForwardedEncoder(t *testing.T) {
 	})
 	e.awaitPublishers(first)
 	pool.awaitVideo("show", 1)
+	proxytest.Must(t, os.WriteFile(config, []byte("origin: ["+strings.Join(urls, ", ")+"]"), 0o600))
+	proxytest.Must(t, syscall.Kill(pid, syscall.SIGHUP))
 	e.drain(first)
-	second := pool.awaitVideo("show", 2)
+	second := pool.awaitVideo("show", 3) // after a trial
 	if second == first {
 		t.Fatal("the stream was published again at its first origin")
 	}
@@ -302,4 +320,68 @@ func TestUpgradeKeepsForwardedEncoder(t *testing.T) {
 	e.Do(http.MethodDelete, "/publishers/"+e.List("/publishers", "id")[0], "")
 	proxytest.Must(t, e.edge.Wait())
 	e.awaitPublishers()
+}
+
+func TestOriginEndsAForwardedBroadcast(t *testing.T) {
+	t.Parallel()
+	pool := newIngestPool(t, 1, "on_update")
+	e := pool.startEdge()
+	e.encode("show")
+	e.encode("other")
+	origin := pool.awaitVideo("show", 1)
+	e.awaitPublishers(origin, origin)
+	pool.mu.Lock()
+	pool.banned = "show"
+	pool.mu.Unlock()
+	e.awaitPublishers(origin)
+	pool.awaitVideo("other", 1)
+}
+
+func TestViewersWaitForTheEncoderAtEveryEdge(t *testing.T) {
+	t.Parallel()
+	pool := newIngestPool(t, 2)
+	pool.flags = append(pool.flags, "-splitter.timeout", "3s")
+	a, b := pool.startCluster()
+	viewers := []*harness.RTMPClient{
+		harness.DialRTMP(t, a.rtmp, "play", "show"), harness.DialRTMP(t, b.rtmp, "play", "show"),
+	}
+	for _, e := range []ingestEdge{a, b} { // other protocols do not wait
+		res, err := http.Get("http://" + e.host + harness.HTTPPort + "/live/show.ts")
+		proxytest.Must(t, err)
+		res.Body.Close()
+		if res.StatusCode != http.StatusNotFound {
+			t.Fatalf("before the encoder, MPEG-TS gets %s", res.Status)
+		}
+	}
+	a.encode("show")
+	for _, v := range viewers {
+		v.Frame(t)
+	}
+}
+
+// nginx-rtmp and SRS pass no cue points on to players, so the origin is ffmpeg, which saves all tags.
+func TestOriginGetsCuePointsAndMetadata(t *testing.T) {
+	t.Parallel()
+	harness.NeedPlayer(t, "ffmpeg")
+	addr, file := proxytest.Host()+harness.RTMPPort, filepath.Join(t.TempDir(), "received.flv")
+	origin := proxytest.Start(t, exec.Command("ffmpeg", strings.Fields("-v debug -listen 1 -f data -probesize 32 "+
+		"-i rtmp://"+addr+"/live/show -map 0 -c copy -flush_packets 1 -f data "+file)...))
+	t.Cleanup(origin.Kill)
+	proxytest.WaitFor(t, "ffmpeg listens", func() bool { return strings.Contains(origin.Output(), "[tcp @") })
+	e := (&ingestPool{t: t}).startEdge("-origin", "rtmp://"+addr+"#probe=off")
+	c := harness.DialRTMP(t, e.rtmp, "publish", "show")
+	proxytest.Go(t, func(ctx context.Context) {
+		c.SendFrames(ctx, 1, func() bool {
+			for _, name := range []string{"onCuePoint", "onMetaData"} {
+				payload := []any{name, amf0.Object{{Key: "name", Value: "of " + name}}}
+				m := &message.DataAMF0{ChunkStreamID: 5, MessageStreamID: 1 << 24, Payload: payload}
+				c.Write(m) //nolint:errcheck // the next frame fails too
+			}
+			return false
+		})
+	})
+	proxytest.WaitFor(t, "the origin has both", func() bool {
+		got, _ := os.ReadFile(file)
+		return bytes.Contains(got, []byte("of onCuePoint")) && bytes.Contains(got, []byte("of onMetaData"))
+	})
 }

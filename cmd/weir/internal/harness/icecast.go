@@ -27,7 +27,8 @@ func IcecastConfig(t testing.TB, addr string) (name string) {
 		<authentication><source-password>PASSWORD</source-password>
 		<admin-user>admin</admin-user><admin-password>PASSWORD</admin-password></authentication>
 		<listen-socket><port>PORT</port><bind-address>HOST</bind-address></listen-socket>
-		<paths><logdir>DIR</logdir><webroot>DIR</webroot><adminroot>DIR</adminroot></paths>
+		<paths><logdir>DIR</logdir><webroot>/usr/share/icecast2/web</webroot>
+		<adminroot>/usr/share/icecast2/admin</adminroot></paths>
 		<logging><accesslog>access.log</accesslog><errorlog>error.log</errorlog><loglevel>1</loglevel></logging>
 		<security><chroot>0</chroot><changeowner><user>nobody</user><group>nogroup</group></changeowner></security>
 		</icecast>`)), 0o644)) //nolint:gosec // icecast2 reads it as an unprivileged user
