@@ -70,3 +70,16 @@ func IsUnder(path, prefix string) bool {
 	rest, ok := strings.CutPrefix(path, prefix)
 	return prefix == "/" || ok && (rest == "" || rest[0] == '/')
 }
+
+// ExpandBraces returns the paths or URLs that one with {a,b} stands for.
+func ExpandBraces(s string) (all []string) {
+	before, rest, ok := strings.Cut(s, "{")
+	choice, after, closed := strings.Cut(rest, "}")
+	if !ok || !closed {
+		return []string{s}
+	}
+	for c := range strings.SplitSeq(choice, ",") {
+		all = append(all, before+c+after)
+	}
+	return all
+}

@@ -121,7 +121,7 @@ func parseLadder(entry string) (paths []string, err error) {
 	path, list, _ := strings.Cut(entry, "=")
 	paths = []string{path}
 	for _, item := range memberPattern.FindAllString(list, -1) {
-		paths = append(paths, ExpandBraces(item)...)
+		paths = append(paths, pathrule.ExpandBraces(item)...)
 	}
 	for i, text := range paths {
 		paths[i], err = proxy.CleanPath(text)
@@ -149,19 +149,6 @@ func checkLadder(path string, members []string) error {
 		return fmt.Errorf("expected a path and 2 to %d members", MaxRenditions)
 	}
 	return nil
-}
-
-// ExpandBraces returns the paths or URLs that one with {a,b} stands for.
-func ExpandBraces(s string) (all []string) {
-	before, rest, ok := strings.Cut(s, "{")
-	choice, after, closed := strings.Cut(rest, "}")
-	if !ok || !closed {
-		return []string{s}
-	}
-	for c := range strings.SplitSeq(choice, ",") {
-		all = append(all, before+c+after)
-	}
-	return all
 }
 
 // match returns the members of the pattern that decides about path, and what their * stands for.

@@ -20,9 +20,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/pathrule"
 	"weir/proxy/search"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod/asset"
 )
 
@@ -322,7 +322,7 @@ func (m *mount) setFolder(at, pattern string) error {
 		return err
 	}
 	m.folder, m.origin = localFolder(dir), "file:"+dir
-	for _, name := range live.ExpandBraces(pattern[fixed:]) {
+	for _, name := range pathrule.ExpandBraces(pattern[fixed:]) {
 		before, after, hasWildcard := strings.Cut(name, "*")
 		if !hasWildcard {
 			m.urls = append(m.urls, fileURL(name))

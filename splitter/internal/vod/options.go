@@ -291,7 +291,7 @@ func (m *mount) setURLs(at, target string) error {
 	if err := m.setPath(at, target); err != nil {
 		return err
 	}
-	m.urls = live.ExpandBraces(target)
+	m.urls = pathrule.ExpandBraces(target)
 	for _, one := range m.urls {
 		if err := checkURL(one); err != nil {
 			return err
