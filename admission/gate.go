@@ -21,6 +21,7 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/httprule"
 	"weir/proxy/roster"
 )
 
@@ -40,6 +41,9 @@ type Config struct {
 	Log     *zap.Logger
 	Alerts  *alert.Registry // may be nil
 	Roster  *roster.Roster  // nil outside a cluster with keys; internal to Weir
+
+	// Rules returns the value of -rule. It may be nil, and is internal to Weir.
+	Rules func() *httprule.Set
 }
 
 // A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
@@ -65,6 +69,7 @@ type Gate struct {
 	refusals    refusalCounter
 	roster      *roster.Roster // may be nil
 	redirects   redirectTable
+	rules       func() *httprule.Set // may be nil
 }
 
 var (
@@ -79,7 +84,7 @@ var (
 func New(cfg Config) (*Gate, error) {
 	g := &Gate{
 		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(),
-		changed: make(chan struct{}, 1), alerts: cfg.Alerts,
+		changed: make(chan struct{}, 1), alerts: cfg.Alerts, rules: cfg.Rules,
 	}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
 	r, err := newPolicy(&g.o, nil, g.log)
@@ -260,6 +265,11 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 			return err
 		}
 	}
+	if v.Protocol != "http" { // the front applies the rules to HTTP
+		if err := g.checkRules(v.Path); err != nil {
+			return err
+		}
+	}
 	if needsCredentials := g.resolve(v); !needsCredentials {
 		return nil
 	}
@@ -268,6 +278,14 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 		return errRevoked
 	}
 	return err
+}
+
+// checkRules returns a refusal if a rule denies the stream at path.
+func (g *Gate) checkRules(path string) error {
+	if g.rules == nil {
+		return nil
+	}
+	return g.rules().Denial(path).Err()
 }
 
 // Explain sets the route and the query of v as Check would, and returns the kinds of credentials of which it needs one.
@@ -407,7 +425,7 @@ func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 
 // May implements proxy.PathAuthorizer. It is always false with an auth hook, which approves one stream at a time.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
-	return g.policy().credentials.CanAccess(v, path, time.Now())
+	return g.checkRules(path) == nil && g.policy().credentials.CanAccess(v, path, time.Now())
 }
 
 // HasCredentials reports whether any source of credentials is configured. Without one, all clients may watch, and

@@ -1,6 +1,7 @@
 package proxy
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -75,9 +76,9 @@ var statusByReason = map[Reason]struct {
 	Unauthorized: {401, 401, "Unauthorized",
 		"Credentials are missing or wrong. The response carries a challenge."},
 	Forbidden: {403, 403, "Forbidden",
-		"The credentials have expired, or do not cover this path."},
+		"The credentials have expired or do not cover this path, or a -rule denies the request."},
 	NotFound: {404, 404, "Not Found",
-		"The origin has no such stream or file, or no mode serves it."},
+		"The origin has no such stream or file, no mode serves it, or a -rule hides it."},
 	TooMany: {453, 429, "Too Many Sessions",
 		"This address or user has reached its session limit."},
 	TooFast: {503, 429, "Too Many Requests",
@@ -157,6 +158,7 @@ type Refusal struct {
 	Err        error         // the cause, for logs only; may be nil
 	Detail     string        // shown to viewers after the phrase, so it must reveal nothing of the origin
 	Location   string        // for Redirected; it may hold a token, so never log it
+	Status     int           // unless 0, replaces the HTTP status of the reason
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -178,6 +180,10 @@ func (r *Refusal) Unwrap() error { return r.Err }
 
 // RTSP returns the RTSP status code and reason phrase. An unknown reason yields 500.
 func (r *Refusal) RTSP() (code int, phrase string) {
+	switch r.Status {
+	case http.StatusNotFound, http.StatusGone, http.StatusServiceUnavailable: // others, such as 451, differ in RTSP
+		return r.HTTP()
+	}
 	if c, ok := statusByReason[r.Reason]; ok {
 		return c.rtsp, c.phrase
 	}
@@ -186,6 +192,9 @@ func (r *Refusal) RTSP() (code int, phrase string) {
 
 // HTTP returns the HTTP status code and the response body. An unknown reason yields 500.
 func (r *Refusal) HTTP() (code int, phrase string) {
+	if r.Status != 0 {
+		return r.Status, cmp.Or(http.StatusText(r.Status), "Refused")
+	}
 	if c, ok := statusByReason[r.Reason]; ok {
 		return c.http, c.phrase
 	}

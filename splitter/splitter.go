@@ -167,7 +167,7 @@ func (s *Splitter) newPuller() *pull.Puller {
 // hasAccessRules reports whether an anonymous viewer is refused any path.
 func (s *Splitter) hasAccessRules() bool {
 	gate, ok := s.env.Gate.(proxy.PathAuthorizer)
-	return ok && !gate.May(&proxy.Viewer{}, "/")
+	return ok && !gate.May(&proxy.Viewer{}, "/") || s.env.Rules.Load().CanDeny()
 }
 
 // setUpUDP fills in the multicast groups and the unicast sockets.

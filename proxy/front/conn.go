@@ -28,6 +28,7 @@ type conn struct {
 	certName string         // the name in the client's certificate; not set for HTTP/2
 	tunnel   *rtsp.Tunnel   // the tunnel whose GET this connection carries, or nil
 	inTunnel bool           // a tunnel owns this connection as its POST
+	hadTLS   bool           // its PROXY header says that the balancer has terminated TLS
 
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written

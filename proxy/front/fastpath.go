@@ -297,21 +297,32 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
 	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
 	q.viewer.CanRedirect = c.f.canRedirect(&q.viewer)
+	set := c.f.rules.Load()
+	answer := c.answerOf(set, &r, &q.viewer)
+	if answer.Action != httprule.Serve {
+		return c.serveMiss(&r, n)
+	}
 	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
 		q.request.Served = c
 		if h := findHit(c.handler, &q.request); h != nil {
-			c.rules = c.f.rules.Load().AppendMatches(c.rules[:0], r.path)
+			c.rules = set.AppendMatches(c.rules[:0], r.path)
 			rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
-			rec := c.beginRecord(&r, &q.viewer, start)
-			return n, c.writeHit(h, cachePolicy{isProtected: q.viewer.Protected, rules: rules}, rec)
+			policy := cachePolicy{isProtected: q.viewer.Protected || answer.DependsOnReferer, rules: rules}
+			return n, c.writeHit(h, policy, c.beginRecord(&r, &q.viewer, start))
 		}
 	}
 	c.checked = &q.viewer
+	return c.serveMiss(&r, n)
+}
+
+// serveMiss is serveOne for a request of n bytes that is no hit.
+func (c *fastPathConn) serveMiss(r *fastPathRequest, n int) (int, error) {
 	u, err := url.ParseRequestURI(r.target)
 	if err != nil {
 		return 0, nil
 	}
-	return n, c.serveInline(&r, u)
+	defer func() { c.checked = nil }() // a rule may answer without taking it
+	return n, c.serveInline(r, u)
 }
 
 // findHit returns the handler's response to an admitted request, or nil if it needs ServeHTTP.

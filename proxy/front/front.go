@@ -32,6 +32,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"net"
+	"net/url"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -77,6 +78,11 @@ type Config struct {
 	Roster *roster.Roster
 	// Listeners corrects the status of an Icecast origin. It may be nil, and is internal to Weir.
 	Listeners icecast.ListenersFunc
+
+	// Resolver extends the rules for a stream to its other URLs. It may be nil.
+	Resolver proxy.Resolver
+	// PublicAddress is where the rule option https-only sends viewers: a base URL, only a host, or the zero value.
+	PublicAddress url.URL
 }
 
 // A Front serves viewers over HTTP and RTSP, with and without TLS. It is a [proxy.Part].

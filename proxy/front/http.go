@@ -78,7 +78,8 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 
 // serveHTTP validates and normalizes a request, checks it with admission control, and passes it to the handler.
 func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
+	answer := f.answerOf(r)
+	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
 		return
 	}
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
@@ -90,7 +91,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w = h2
 	}
 	f.limitBody(w, r)
-	if isHTTPHealthCheck(r) {
+	if isHTTPHealthCheck(r) || answer.Action == httprule.CheckHealth {
 		f.serveHTTPHealthCheck(w, r, http1Conn(r))
 		return
 	}
@@ -98,25 +99,28 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
 	start := time.Now()
-	path, rules, err := f.admitHTTP(r)
+	path, rules, err := f.admitHTTP(r, answer)
 	v := rules.Viewer
-	if v == nil { // it was refused before admission control
+	if v == nil { // it is answered before admission control
 		v = f.viewerOf(r, r.URL.Path)
 	}
 	rec := f.beginRecord(r, v, start)
 	defer f.outcomes.Add(rec)
-	if err != nil {
+	switch {
+	case err != nil:
 		refuse(refusalWriter{w, rules, rec}, r, err)
-		return
+	case answer.Action != httprule.Serve:
+		f.respond(refusalWriter{w, rules, rec}, r, v, answer)
+	default:
+		f.outcomes.Begin(rec)
+		f.serve(w, r, path, rules, rec)
 	}
-	f.outcomes.Begin(rec)
-	f.serve(w, r, path, rules, rec)
 }
 
 var errConnect = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "CONNECT is not supported"}
 
 // admitHTTP returns the canonical path of a request, and its rules. Those have the viewer if it has been checked.
-func (f *Front) admitHTTP(r *http.Request) (path string, rules httprule.Editor, err error) {
+func (f *Front) admitHTTP(r *http.Request, answer httprule.Answer) (path string, rules httprule.Editor, err error) {
 	if r.Method == http.MethodConnect {
 		return "", rules, errConnect
 	}
@@ -128,10 +132,14 @@ func (f *Front) admitHTTP(r *http.Request) (path string, rules httprule.Editor, 
 		return "", rules, &proxy.Refusal{Reason: proxy.BadRequest}
 	}
 	rules = httprule.Editor{Rules: f.rules.Load().AppendMatches(nil, path), Site: r.Header.Get("Origin")}
+	if answer.Action != httprule.Serve {
+		return path, rules, answer.Err()
+	}
 	if !rules.Rules.Allows(r.Method) {
 		return path, rules, errReadOnly
 	}
 	rules.Viewer, err = f.checkHTTP(r, viewerPath)
+	rules.Viewer.Protected = rules.Viewer.Protected || answer.DependsOnReferer
 	f.prepareRedirect(r, &rules)
 	return path, rules, err
 }

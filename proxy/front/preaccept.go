@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/pires/go-proxyproto"
+	"github.com/pires/go-proxyproto/tlvparse"
 	"go.uber.org/zap"
 
 	"weir/proxy"
@@ -105,11 +106,18 @@ func (p *pendingConns) readProxyHeader(c net.Conn) {
 		return
 	}
 	accepted.peeked = append([]byte(nil), rest...)
+	accepted.hadTLS = h != nil && reportsTLS(h)
 	select {
 	case p.ready <- accepted:
 	case <-p.done:
 		accepted.Close()
 	}
+}
+
+func reportsTLS(h *proxyproto.Header) bool {
+	fields, _ := h.TLVs() // none if they are malformed
+	ssl, ok := tlvparse.FindSSL(fields)
+	return ok && ssl.ClientSSL()
 }
 
 // dropBadProxyHeader closes a connection whose PROXY header could not be read. It is counted as malformed unless it

@@ -1,10 +1,16 @@
 package front
 
 import (
+	"cmp"
 	"flag"
+	"net"
 	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 	"weir/proxy/httprule"
 	"weir/proxy/optional"
 	"weir/proxy/outcome"
@@ -44,3 +50,97 @@ func (w refusalWriter) Write(b []byte) (int, error) {
 }
 
 var errReadOnly = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "this path is read-only"}
+
+// answerOf returns how the rules answer a request. They do not answer a peer, which has applied them to its viewer.
+func (f *Front) answerOf(r *http.Request) httprule.Answer {
+	set := f.rules.Load()
+	if !set.CanAnswer() {
+		return httprule.Answer{}
+	}
+	viewerPath, path, err := cleanPath(r.URL.EscapedPath())
+	if err != nil { // admitHTTP refuses it
+		return httprule.Answer{}
+	}
+	if isPeer, _ := f.isPeer(r.Header.Get(peerHeader), viewerPath); isPeer && r.Method == http.MethodGet {
+		return httprule.Answer{}
+	}
+	q := f.ruleRequest(f.viewerOf(r, viewerPath), http1Conn(r), r.Header.Get)
+	q.Path, q.Escaped = path, proxy.OriginalPath(r.URL)
+	q.IsSecure = q.IsSecure || forward.IsIcecastSource(r) // these encoders follow no redirect
+	return set.Answer(&q)
+}
+
+// answerOf is Front.answerOf for the fast path, which takes no requests of peers or encoders.
+func (c *fastPathConn) answerOf(set *httprule.Set, r *fastPathRequest, v *proxy.Viewer) httprule.Answer {
+	if !set.CanAnswer() {
+		return httprule.Answer{}
+	}
+	q := c.f.ruleRequest(v, c.conn, r.get)
+	q.Path = r.path
+	q.Escaped, _, _ = strings.Cut(r.target, "?")
+	return set.Answer(&q)
+}
+
+// ruleRequest describes the request of an unchecked viewer, without its path. c is nil for HTTP/2.
+func (f *Front) ruleRequest(v *proxy.Viewer, c *conn, header func(name string) string) httprule.Request {
+	return httprule.Request{
+		Query: v.Query, Host: cmp.Or(v.Forwarded.Host, v.Host), Referer: cmp.Or(header("Referer"), header("Origin")),
+		IsSecure: v.IsHTTPS() || c != nil && c.hadTLS, Resolver: f.cfg.Resolver,
+	}
+}
+
+// respond writes a rule's redirect, or its status that denies nothing.
+func (f *Front) respond(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, a httprule.Answer) {
+	if servePreflight(w, r) { // it must not be redirected
+		return
+	}
+	h := w.Header()
+	switch {
+	case a.Action == httprule.UseHTTPS:
+		to, err := f.httpsURL(r, v)
+		if err != nil {
+			refuse(w, r, err)
+			return
+		}
+		h.Set("Location", to)
+	case strings.HasPrefix(a.Location, "/"):
+		h.Set("Location", v.Forwarded.Prefix+a.Location)
+	case a.Location != "":
+		h.Set("Location", a.Location)
+	}
+	if r.Header.Get("Origin") != "" {
+		h.Set("Access-Control-Allow-Origin", "*")
+	}
+	h.Set("Cache-Control", "private, no-store") // a CDN may not key by the scheme, the host or the query
+	w.WriteHeader(a.Status)
+}
+
+var (
+	errNoHost         = &proxy.Refusal{Reason: proxy.BadRequest, Detail: "this path needs HTTPS and a valid Host"}
+	errUntrustedHTTPS = &proxy.Refusal{
+		Reason: proxy.Forbidden,
+		Detail: "this path needs HTTPS, and the proxy that reports it is not in -trusted-proxies",
+	}
+)
+
+// httpsURL returns the URL of r with HTTPS. It fails if the viewer seems to have requested that URL already.
+func (f *Front) httpsURL(r *http.Request, v *proxy.Viewer) (string, error) {
+	requested := url.URL{Host: validHost(cmp.Or(v.Forwarded.Host, v.Host))}
+	public := f.cfg.PublicAddress
+	host, prefix := public.Host, public.EscapedPath()
+	if public.Scheme != "https" {
+		name, port := cmp.Or(public.Hostname(), requested.Hostname()), "443"
+		if name == "" {
+			return "", errNoHost
+		}
+		if own, ok := f.HTTPSAddr().(*net.TCPAddr); ok && v.Forwarded.Scheme == "" {
+			port = strconv.Itoa(own.Port)
+		}
+		host, prefix = strings.TrimSuffix(net.JoinHostPort(name, port), ":443"), v.Forwarded.Prefix
+	}
+	claimed := cmp.Or(r.Header.Get(xForwardedProto), forwardedParameter(r.Header.Get(forwarded), "proto"))
+	if strings.HasPrefix(claimed, "https") && strings.EqualFold(host, strings.TrimSuffix(requested.Host, ":443")) {
+		return "", errUntrustedHTTPS
+	}
+	return "https://" + host + prefix + r.URL.RequestURI(), nil
+}

@@ -85,6 +85,9 @@ func (e Editor) edit(h http.Header) {
 	if len(e.Rules) == 0 {
 		return
 	}
+	if e.isGuardedPage() && h.Get("Referrer-Policy") == "no-referrer" {
+		h.Set("Referrer-Policy", "strict-origin") // names the edge, but not the token in the page's URL
+	}
 	contentType, cookies, cors := h["Content-Type"], h["Set-Cookie"], e.cors()
 	for name := range h {
 		if canonical := http.CanonicalHeaderKey(name); e.Rules.replaces(canonical) || cors.replaces(canonical) {
@@ -103,6 +106,11 @@ func (e Editor) edit(h http.Header) {
 	if i := slices.IndexFunc(cookies, e.isTokenCookie); i >= 0 && e.Rules.replaces("Set-Cookie") {
 		h["Set-Cookie"] = append(h["Set-Cookie"], cookies[i])
 	}
+}
+
+// isGuardedPage reports whether the response is a player page whose own requests need a Referer.
+func (e Editor) isGuardedPage() bool {
+	return e.Viewer != nil && e.Viewer.Route.IsPage() && slices.ContainsFunc(e.Rules, (*Rule).checksSite)
 }
 
 // isTokenCookie reports whether a Set-Cookie value is that of admission control, without which segments are refused.

@@ -19,9 +19,6 @@ var SelectingParameters = proxy.QueryFilter{
 	"_hls_*", "v", "ver", "version", "rev", "m", "start", "end", "lang", "quality", "format", "width", "height",
 }
 
-// noCredential is the value of credential that cancels inherited ones.
-const noCredential = "off"
-
 // Credentials is the value of the option credential: what identifies a viewer, and does not select the media.
 type Credentials struct {
 	Parameters proxy.QueryFilter
@@ -36,9 +33,9 @@ func (c *Credentials) Set(value string) error {
 	c.values = append(c.values, value)
 	kind, name, hasKind := strings.Cut(value, ":")
 	switch {
-	case len(c.values) > 1 && slices.Contains(c.values, noCredential):
+	case len(c.values) > 1 && slices.Contains(c.values, off):
 		return errors.New("off cannot be combined with other values")
-	case value == noCredential:
+	case value == off:
 	case !hasKind:
 		c.Parameters = append(c.Parameters, value)
 		return checkParameter(value)
@@ -69,7 +66,7 @@ func (c *Credentials) AreIn(query string, h http.Header) bool {
 // Credentials returns the declared credentials, or nil if there are none.
 func (c Chain) Credentials() *Credentials {
 	declared := &c.last(func(r *Rule) bool { return r.credentials.values != nil }).credentials
-	if declared.values == nil || declared.values[0] == noCredential {
+	if declared.values == nil || declared.values[0] == off {
 		return nil
 	}
 	return declared

@@ -31,6 +31,11 @@ type Rule struct {
 	credentials Credentials
 	dropped     []string // names of request headers
 
+	status    statusValue
+	redirect  redirectValue
+	httpsOnly toggle
+	referers  hostList
+
 	editsCaching bool       // headers or hidden affect what caches downstream do
 	initials     initialSet // of the names that headers and hidden match
 }
@@ -62,6 +67,16 @@ func (r *Rule) options() pathrule.Options {
 		{Name: hideHeaderOption, Kind: pathrule.List, Value: &r.hidden, Arg: "NAME", Help: "may have a *"},
 		{Name: "cors", Kind: pathrule.List, Value: &r.sites, Arg: "SITE", Help: "only these sites may read responses"},
 		{Name: "read-only", Kind: pathrule.Toggle, Value: &r.readOnly, Help: "only GET, HEAD and OPTIONS"},
+		{Name: "https-only", Kind: pathrule.Toggle, Value: &r.httpsOnly, Help: "redirect to HTTPS"},
+		{Name: "redirect", Value: &r.redirect, Arg: "PATH|URL", Help: "302, with the rest of the path and the query"},
+		{
+			Name: "status", Value: &r.status, Arg: "CODE|ready|off",
+			Help: "respond with that status, or as to a health check; 400 and above deny all protocols",
+		},
+		{
+			Name: "referer", Kind: pathrule.List, Value: &r.referers, Arg: "HOST",
+			Help: "other sites get 403; may be *.HOST or none",
+		},
 	}
 }
 
@@ -114,17 +129,30 @@ func checkParameter(name string) error {
 	return nil
 }
 
+// off is the value of several options that cancels an inherited one.
+const off = "off"
+
+// An optionText is the value of an option as it was given, or empty.
+type optionText string
+
+func (t optionText) values() []string {
+	if t == "" {
+		return nil
+	}
+	return []string{string(t)}
+}
+
 // followOrigin is the value of ttl that cancels an inherited one.
 const followOrigin = "origin"
 
 // A lifetime is the value of ttl.
 type lifetime struct {
-	text     string // empty if unset
+	text     optionText
 	duration time.Duration
 }
 
 func (l *lifetime) Set(value string) (err error) {
-	l.text = value
+	l.text = optionText(value)
 	if value == followOrigin {
 		return nil
 	}
@@ -134,12 +162,7 @@ func (l *lifetime) Set(value string) (err error) {
 	return nil
 }
 
-func (l *lifetime) Values() []string {
-	if l.text == "" {
-		return nil
-	}
-	return []string{l.text}
-}
+func (l *lifetime) Values() []string { return l.text.values() }
 
 // A toggle is a boolean that may be unset.
 type toggle struct{ isSet, isOn bool }

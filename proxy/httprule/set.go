@@ -1,6 +1,6 @@
 // Package httprule implements -rule: options for the HTTP requests of a path. A [Set] holds the rules, and finds the
 // [Chain] that applies to a path. The cache reads its TTL and key options from the chain, and the front its methods and
-// header edits ([Editor]).
+// header edits ([Editor]). Some options answer a request in place of an origin ([Set.Answer]).
 //
 // The package is internal to Weir, and may change in any release. It is importable only because several top-level
 // directories share it.
@@ -25,9 +25,14 @@ const FlagName = "rule"
 // A Set is the value of -rule. It is immutable once the flags are parsed. A nil Set has no rules.
 type Set struct {
 	all    []*Rule
-	table  pathrule.Table[[]*Rule]
+	table  ruleTable
 	values int // the number of calls of Set
+
+	answering ruleTable // the rules with an option that answers
+	folded    ruleTable // the same, by the fold of their paths
 }
+
+type ruleTable = pathrule.Table[[]*Rule]
 
 var _ pathrule.Flag = (*Set)(nil)
 
@@ -35,7 +40,7 @@ var _ pathrule.Flag = (*Set)(nil)
 func Flags(fs *flag.FlagSet) *Set {
 	s := &Set{}
 	fs.Var(s, FlagName, "`PATH#options` for the HTTP requests at and below a path, which may end in a pattern such "+
-		"as *.m3u8; repeatable. Longer paths inherit the options of shorter ones. "+s.Options().Usage())
+		"as *.{ts,m4s}; repeatable. Longer paths inherit the options of shorter ones. "+s.Options().Usage())
 	return s
 }
 
@@ -71,41 +76,71 @@ func (s *Set) Set(list string) error {
 		if next := nextEntry.FindStringIndex(options); next != nil {
 			options, list = options[:next[0]], strings.TrimSpace(options[next[0]:])
 		}
-		if err := s.add(escaped, options); err != nil {
+		paths, err := parsePaths(escaped)
+		if err != nil {
 			return err
+		}
+		for _, path := range paths {
+			if err := s.add(path, options); err != nil {
+				return fmt.Errorf("%s: %w", path, err)
+			}
 		}
 	}
 	return nil
 }
 
-func (s *Set) add(escaped, options string) error {
-	pattern, err := parsePattern(escaped)
-	if err != nil {
+func (s *Set) add(path, options string) error {
+	r := &Rule{Path: path, Index: s.values}
+	same, _ := s.table.Get(patternOf(path))
+	if err := r.parse(options, same); err != nil {
 		return err
 	}
-	r := &Rule{Path: pattern.String(), Index: s.values}
-	same, _ := s.table.Get(pattern)
-	if err := r.parse(options, same); err != nil {
-		return fmt.Errorf("%s: %w", r.Path, err)
-	}
 	s.all = append(s.all, r)
-	s.table.Set(pattern, append(same, r))
+	insert(&s.table, path, r)
+	if slices.ContainsFunc([]string{"status", "redirect", "https-only", "referer"}, r.sets) {
+		insert(&s.answering, path, r)
+		insert(&s.folded, fold(path), r)
+	}
 	return nil
 }
 
-func parsePattern(escaped string) (p pathrule.Pattern, err error) {
+func insert(t *ruleTable, path string, r *Rule) {
+	same, _ := t.Get(patternOf(path))
+	t.Set(patternOf(path), append(same, r))
+}
+
+func patternOf(path string) pathrule.Pattern {
+	if strings.Contains(path, "*") {
+		return pathrule.Glob(path)
+	}
+	return pathrule.Prefix(path)
+}
+
+// choices matches a list such as {ts,m4s}. Braces without a comma are ordinary characters.
+var choices = regexp.MustCompile(`\{[^{}]*,[^{}]*\}`)
+
+// parsePaths returns the canonical paths of a rule: one, or one for each of its choices.
+func parsePaths(escaped string) ([]string, error) {
 	isPath := strings.IndexAny(escaped, "/*") == 0 && !strings.Contains(escaped, "?")
 	clean, err := proxy.CleanPath(escaped)
-	switch stars := strings.Count(clean, "*"); {
-	case err != nil || !isPath:
-		return p, errors.New("must be PATH#options with a path that has no host or query, as in /vod/#ttl=30d")
-	case stars == 0:
-		return pathrule.Prefix(clean), nil
-	case stars > 1 || strings.Contains(path.Dir(clean), "*"):
-		return p, fmt.Errorf("%s: only the last segment can have a *, and only one; write /vod/ for everything "+
-			"below a folder, or /vod/*.ts for some files at any depth", clean)
+	if err != nil || !isPath {
+		return nil, errors.New("must be PATH#options with a path that has no host or query, as in /vod/#ttl=30d; " +
+			pathRemedy)
 	}
-	return pathrule.Glob(clean), nil
+	all := []string{clean}
+	if list := choices.FindString(clean); list != "" {
+		all = pathrule.ExpandBraces(strings.Replace(clean, list, strings.ReplaceAll(list, ", ", ","), 1))
+	}
+	for _, p := range all {
+		switch {
+		case choices.MatchString(p), !proxy.IsCleanPath(p):
+			return nil, fmt.Errorf("%s: a path can have one list of names in braces, as in /*.{ts,m4s}", clean)
+		case strings.Count(p, "*") > 1, strings.Contains(path.Dir(p), "*"):
+			return nil, fmt.Errorf("%s: only the last segment can have a *, and only one; write /vod/ for everything "+
+				"below a folder, or /vod/*.ts for some files at any depth", p)
+		}
+	}
+	return all, nil
 }
 
 // parse sets the options in text. same are the earlier rules for the same path, which r must not contradict.
@@ -126,7 +161,7 @@ func (r *Rule) parse(text string, same []*Rule) error {
 		}
 	}
 	r.summarizeEdits()
-	return nil
+	return r.checkRedirect(same)
 }
 
 // All returns the rules in the order of the configuration.
@@ -140,7 +175,11 @@ func (s *Set) AppendMatches(c Chain, path string) Chain {
 	if path != "/" {
 		path = strings.TrimSuffix(path, "/")
 	}
-	for _, same := range s.table.Matches(path) {
+	return appendMatches(c, s.table, path)
+}
+
+func appendMatches(c Chain, t ruleTable, path string) Chain {
+	for _, same := range t.Matches(path) {
 		c = append(c, same...)
 	}
 	return c

@@ -54,6 +54,26 @@ func TestInvalidRules(t *testing.T) {
 		"/a#response-header=content-length: 1":    "Content-Length frames",
 		"/a#response-header=Transfer-Encoding: x": "frames",
 		"/a#hide-header=content-*":                "frames",
+		"/a#status":                               "400 to 599",
+		"/a#status=301":                           "use redirect or https-only",
+		"/a#status=600":                           "400 to 599",
+		"/a#status=403 /a#redirect=/b":            "keep one of the two",
+		"/a#redirect=b":                           "a path such as /new",
+		"/a#redirect=//example.com":               "a path such as /new",
+		"/a#redirect=/%5Cexample.com":             "a path such as /new",
+		"/a#redirect=/b%0D%0AX: 1":                "a path such as /new",
+		"/a#redirect=https://u:p@example.com":     "without a password",
+		"/a#redirect=$scheme://example.com":       "no variables",
+		"/a#redirect=/a/":                         "same path",
+		"/a#https-only=maybe":                     "true or false",
+		"/a#referer":                              "one host",
+		"/a#referer=https://example.com":          "without a scheme",
+		"/a#referer=example.*":                    "*.example.com",
+		"/a#referer=none example.com":             "repeat the option",
+		"/a#referer=none,referer=off":             "cannot be combined",
+		`~ \.ts$#ttl=1h`:                          "no regular expressions",
+		"/{a,b}/*.{c,d}#ttl=1h":                   "one list",
+		"/a/{..,b}#ttl=1h":                        "one list",
 		"/a#hide-header=*":                        "frames",
 	} {
 		if err := new(Set).Set(rule); err == nil || !strings.Contains(err.Error(), want) {
@@ -95,6 +115,7 @@ func TestDescribe(t *testing.T) {
 
 func FuzzSet(f *testing.F) {
 	f.Add("/a b/*.ts#ttl=30d,unkeyed=*,response-header=X: a%2Cb,hide-header=x-*,cors=https://a:443/ /#read-only=false")
+	f.Add("/*.{ts,m4s}#status=off,referer=*.example.com,https-only /old#redirect=https://example.com/new?a=b")
 	f.Fuzz(func(t *testing.T, text string) {
 		s := &Set{}
 		if s.Set(text) != nil {

@@ -2,6 +2,7 @@ package api
 
 import (
 	"cmp"
+	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
@@ -23,6 +24,7 @@ type Explanation struct {
 	Path        string               `json:"path"`
 	Mode        string               `json:"mode,omitempty"` // empty if the request is refused
 	Reason      string               `json:"reason"`
+	Status      int                  `json:"status,omitempty"` // with which a rule answers
 	Stream      string               `json:"stream,omitempty"`
 	Rules       []Rule               `json:"rules,omitempty"`       // from general to specific
 	Credentials []string             `json:"credentials,omitempty"` // any one of these kinds is needed
@@ -42,6 +44,7 @@ type explainer struct {
 	req    *http.Request // as a mode would get it
 	viewer *proxy.Viewer
 	rules  httprule.Chain
+	asked  httprule.Request
 }
 
 func (s *Server) explain(r *http.Request) (Explanation, error) {
@@ -51,10 +54,13 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 	}
 	e.Credentials = s.cfg.Gate.Explain(e.viewer)
 	e.req.URL.RawQuery = e.viewer.Query
-	switch e.Protocol {
-	case "http":
+	e.asked.Referer = r.URL.Query().Get("referer")
+	switch denial := s.cfg.Rules().Denial(e.Path); {
+	case e.Protocol == "http":
 		e.explainHTTP()
-	case "rtmp":
+	case denial.Action == httprule.Refuse:
+		e.explainAnswer(denial)
+	case e.Protocol == "rtmp":
 		e.explainRTMP()
 	default:
 		e.explainRTSP()
@@ -96,6 +102,10 @@ func (e *explainer) parse(text, method string) error {
 	}
 	if u.Scheme == "https" {
 		e.req.Host = keys.NormalizeHost(u.Host, true)
+	}
+	e.asked = httprule.Request{Path: e.Path, Escaped: proxy.OriginalPath(u), Host: u.Host, IsSecure: u.Scheme != "http"}
+	if e.splitter != nil {
+		e.asked.Resolver = e.splitter
 	}
 	e.viewer = &proxy.Viewer{
 		Protocol: e.Protocol, Method: method, Target: u.RequestURI(), Query: u.RawQuery,
@@ -144,6 +154,10 @@ func (e *explainer) explainHTTP() {
 	for i := range e.rules {
 		e.Rules = append(e.Rules, config.describe(e.rules[i:]))
 	}
+	if answer := config.Answer(&e.asked); answer.Action != httprule.Serve {
+		e.explainAnswer(answer)
+		return
+	}
 	if !e.rules.Allows(e.req.Method) {
 		e.Reason, e.Credentials = "a rule makes the path read-only, so the response is 405", nil
 		return
@@ -169,6 +183,34 @@ func (e *explainer) explainHTTP() {
 	if isFileFirst {
 		e.Reason += ", unless an HTTP origin has a file at this URL"
 	}
+}
+
+// explainAnswer explains a request that a rule answers. A redirect lacks the query, which may hold a secret.
+func (e *explainer) explainAnswer(a httprule.Answer) {
+	config, effect := e.cfg.Rules(), "a rule answers"
+	e.Status, e.Credentials = a.Status, nil
+	if a.Rule != nil && !slices.Contains(e.rules, a.Rule) { // it matches the stream, or another reading of the path
+		e.Rules = append(e.Rules, config.describe(httprule.Chain{a.Rule}))
+	}
+	if e.Protocol == "rtsp" {
+		e.Status, _ = proxy.Refused(a.Err()).RTSP()
+	}
+	switch {
+	case a.Action == httprule.CheckHealth:
+		e.Reason = "a rule makes the path a health check, so the response is 200 if the edge is ready, and else 503"
+		return
+	case a.Rule == nil:
+		effect = "origins could read the path in too many ways"
+	case a.Action == httprule.UseHTTPS:
+		effect = "a rule redirects to HTTPS"
+	case a.Location != "":
+		effect = "a rule redirects to " + config.Conceal(a.Location)
+	case a.DependsOnReferer:
+		effect = "a rule needs the Referer of a listed site"
+	case a.Action == httprule.Refuse:
+		effect = "a rule denies " + config.Conceal(a.Rule.Path)
+	}
+	e.Reason = fmt.Sprintf("%s, so the response is %d", effect, e.Status)
 }
 
 // explainOutput explains a URL that the splitter serves.

@@ -638,6 +638,7 @@ paths:
       parameters:
         - {name: url, in: query, required: true, schema: {type: string}, description: "A path or a viewer's URL."}
         - {name: method, in: query, schema: {type: string, default: GET}, description: Of an HTTP request.}
+        - {name: referer, in: query, schema: {type: string}, description: The URL of the page that sends it.}
       responses:
         "200":
           description: The explanation, without secrets
@@ -1168,6 +1169,7 @@ components:
         path: {type: string, description: In canonical form.}
         mode: {type: string, description: The mode that serves the request. Absent if none does.}
         reason: *text
+        status: {type: integer, description: The status with which a rule answers. Absent for a health check.}
         stream: *text
         rules: {type: array, items: {$ref: "#/components/schemas/Rule"}, description: From general to specific.}
         credentials:

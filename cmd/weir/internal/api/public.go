@@ -26,6 +26,9 @@ type ViewerListener struct {
 // flag.Value.
 type PublicAddress struct{ base url.URL }
 
+// URL returns the address, which has no scheme if it is only a host.
+func (a *PublicAddress) URL() url.URL { return a.base }
+
 // String implements flag.Value.
 func (a *PublicAddress) String() string { return strings.TrimPrefix(a.base.String(), "//") }
 

@@ -100,6 +100,8 @@ var commonGuesses = map[string]string{
 	"display_name": "name", "user": "username",
 	"pass": "password", "rtspTransport": "transport", "rtsp_transport": "transport", "sourceOnDemand": "always",
 	"sourceFingerprint": "fingerprint", "fallback": "backups", "tvg-logo": "logo", "group-title": "group",
+	"return": "status", "deny": "status", "rewrite": "redirect", "valid_referers": "referer",
+	"add_header": "response-header",
 }
 
 // shapeError explains how the entries under the key name are written.

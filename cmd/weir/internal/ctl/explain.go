@@ -25,6 +25,7 @@ func ExplainCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir explain", flag.ContinueOnError)
 	client := newAdminClient(fs)
 	method := fs.String("method", http.MethodGet, "HTTP `method` of the request")
+	referer := fs.String("referer", "", "`URL` of the page that sends the request")
 	isJSON := fs.Bool("json", false, "print the admin API's JSON response")
 	if err := cli.ParseCommand(fs, in, "[flags] URL", explainText); err != nil {
 		return err
@@ -34,7 +35,8 @@ func ExplainCommand(ctx context.Context, in cli.CommandInvocation) error {
 	}
 	var e api.Explanation
 	r := adminRequest{
-		method: http.MethodGet, path: "api/v1/explain", query: url.Values{"url": {fs.Arg(0)}, "method": {*method}},
+		method: http.MethodGet, path: "api/v1/explain",
+		query: url.Values{"url": {fs.Arg(0)}, "method": {*method}, "referer": {*referer}},
 	}
 	if err := client.do(ctx, r, &e); err != nil {
 		return err

@@ -31,7 +31,7 @@ func testConfig(file string, w io.Writer) error {
 	}
 	c.setLocalPaths()
 	errs := c.allErrors(parsed, c.vod.CheckFolders(), pathErr) // a start or a reload accepts a missing folder
-	for _, text := range slices.Concat(c.Ignored, c.wildcardWarnings(), warnings) {
+	for _, text := range slices.Concat(c.Ignored, c.warnings(), warnings) {
 		fmt.Fprintf(w, "%s: warning: %s\n", file, c.Conceal(text))
 	}
 	if n := len(errs); n > 0 {

@@ -35,6 +35,7 @@ import (
 	"weir/proxy/cluster"
 	"weir/proxy/event"
 	"weir/proxy/front"
+	"weir/proxy/httprule"
 	"weir/proxy/outcome"
 	"weir/proxy/roster"
 	"weir/proxy/udp"
@@ -134,6 +135,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
+		Rules: func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
 	})
 	if err != nil {
 		return err
@@ -194,8 +196,11 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	cfg := front.Config{
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
-		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster,
+		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
 		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
+	}
+	if n.splitter != nil {
+		cfg.Resolver = n.splitter
 	}
 	if n.Peers != nil {
 		cfg.Peer = n.Peers.VerifyPeerToken

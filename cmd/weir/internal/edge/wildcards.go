@@ -3,10 +3,12 @@ package edge
 import (
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 
 	"go.uber.org/zap"
 
+	"weir/proxy/httprule"
 	"weir/proxy/pathrule"
 )
 
@@ -45,21 +47,39 @@ func wildcardWarning(flag, path, remedy string) string {
 
 // originPaths returns the values of the option path of all origins, percent-encoded.
 func (c *Config) originPaths() (paths []string) {
-	for _, origin := range c.Origins.Origins {
-		_, text, _ := strings.Cut(origin, "#")
-		option := optionsOf(c.Flags, "origin").Select("path")
-		option.Extract(text)
-		for _, path := range option[0].Value.Values() {
-			paths = append(paths, pathrule.Escape(path))
-		}
+	for _, path := range optionValues("path", c.Origins.Origins) {
+		paths = append(paths, pathrule.Escape(path))
 	}
 	return paths
 }
 
-// logWarnings logs the parts of the configuration that are valid, but probably not what was meant.
+// optionValues returns the values of an option in origins or sources.
+func optionValues(name string, entries []string) (values []string) {
+	for _, entry := range entries {
+		_, text, _ := strings.Cut(entry, "#")
+		pathrule.Options{{Name: name, Kind: pathrule.List, Value: pathrule.Strings(&values)}}.Extract(text)
+	}
+	return values
+}
+
+// warnings describes the parts of the configuration that are valid, but probably not what was meant.
+func (c *Config) warnings() []string {
+	all := append(c.wildcardWarnings(), c.rules.Warnings()...)
+	for _, line := range optionValues("header", slices.Concat(c.Origins.Origins, c.Origins.Sources)) {
+		if text := httprule.HeaderWarning(line); text != "" {
+			all = append(all, "-origin or -source: the header "+text)
+		}
+	}
+	if c.rules.NeedsHTTPS() && c.Front.HTTPS == "" && len(c.Front.Trusted()) == 0 {
+		all = append(all, "-rule: no request can satisfy https-only; set -https, or name the balancer that "+
+			"terminates TLS in -trusted-proxies")
+	}
+	return all
+}
+
 func (c *Config) logWarnings(log *zap.Logger) {
 	c.WarnIgnored(log)
-	for _, text := range c.wildcardWarnings() {
+	for _, text := range c.warnings() {
 		log.Warn(c.Conceal(text))
 	}
 }

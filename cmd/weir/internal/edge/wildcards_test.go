@@ -16,7 +16,7 @@ func inDirWithFiles(t *testing.T) {
 	t.Chdir(filepath.Dir(proxytest.File(t, "a file", []byte("- /vod/a\n"))))
 }
 
-func TestStarWithoutMeaningGetsAWarning(t *testing.T) {
+func TestSyntaxWithoutMeaningGetsAWarning(t *testing.T) {
 	inDirWithFiles(t)
 	for text, want := range map[string]string{
 		"source: {/cam/*: 'rtmp://h/live/*'}":          "-source /cam/*: .* use -origin",
@@ -27,10 +27,13 @@ func TestStarWithoutMeaningGetsAWarning(t *testing.T) {
 		"srt.passphrase: {/cam/*: '0123456789'}":       "-srt.passphrase /cam/*: .* name the folder",
 		"m3u: {/cam/*: 'http://h/list'}":               "-m3u /cam/*: .* name the folder",
 		"channel: {/cam/*: a file}":                    "-channel /cam/*: .* without",
+		"rule: {'/*.(ts|m4s)': {ttl: 1h}}":             "no regular expressions",
+		"rule: {/: {https-only: true}}":                "set -https",
+		"origin: 'http://h#header=X-IP: $remote_addr'": "X-IP .* X-Forwarded-For",
 		"source: {/cam: 'rtsp://u:*@h/*'}":             "^$",
 		"vod: {/cam/*: 'http://h/*.mp4'}":              "^$",
 	} {
-		got := strings.Join(validConfig(t, text).wildcardWarnings(), "\n")
+		got := strings.Join(validConfig(t, text).warnings(), "\n")
 		if !regexp.MustCompile(strings.ReplaceAll(want, "/*", `/\*`)).MatchString(got) {
 			t.Errorf("%s: got %q, want %q", text, got, want)
 		}

@@ -1,0 +1,114 @@
+package httprule
+
+import (
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+
+	"golang.org/x/text/unicode/norm"
+)
+
+// Origins get a path as the viewer wrote it, and may take it for another file than the canonical path names. Each
+// such path is a reading. The options that refuse requests judge them all.
+
+// maxReadings bounds the work for one path. A path with more readings is refused.
+const maxReadings = 32
+
+// rewrites are what some servers do to a decoded path. A chain of servers may do several, in any order.
+var rewrites = []func(string) string{
+	decode,
+	func(p string) string { return cutSegments(p, ";") }, // servlet containers
+	func(p string) string { return cutAt(p, ";") },
+	func(p string) string { return cutAt(p, "?#\x00") }, // a proxy that passes the decoded path on
+	asOnWindows,
+	withoutHost,
+}
+
+// readingsOf returns the readings of a path, or nil if there are too many. escaped is the path as received, or empty.
+// buf is an empty slice with room for the one reading of a plain path.
+func readingsOf(buf []string, canonical, escaped string) []string {
+	if isPlain(canonical) && isPlain(escaped) {
+		return append(buf, canonical)
+	}
+	all := []string{canonical}
+	add := func(p string) {
+		if p != "" && !slices.Contains(all, p) {
+			all = append(all, p)
+		}
+	}
+	add(decode(escaped))
+	add(decode(cutSegments(escaped, ";"))) // a parameter may have an encoded slash
+	add(decode(slashKeeper.Replace(escaped)))
+	for i := 0; i < len(all); i++ {
+		if len(all) > maxReadings {
+			return nil
+		}
+		for _, rewrite := range rewrites {
+			add(rewrite(all[i]))
+		}
+	}
+	for i, p := range all {
+		all[i] = path.Clean("/" + p)
+	}
+	return all
+}
+
+// isPlain reports whether no rewrite changes p.
+func isPlain(p string) bool {
+	hasFinalDot := strings.HasSuffix(p, ".") || strings.Contains(p, "./")
+	return !hasFinalDot && !strings.ContainsAny(p, "%;?#: ") && !strings.HasPrefix(p, "//")
+}
+
+var (
+	slashKeeper = strings.NewReplacer("%2F", "%252F", "%2f", "%252f")
+	escape      = regexp.MustCompile(`%([uU]00)?[[:xdigit:]]{2}`) // IIS has the longer form
+)
+
+// decode is a percent-decoder that leaves invalid escapes as they are.
+func decode(p string) string {
+	return escape.ReplaceAllStringFunc(p, func(s string) string {
+		b, _ := url.PathUnescape("%" + s[len(s)-2:]) // it has two hex digits
+		return b
+	})
+}
+
+func cutAt(s, delimiters string) string {
+	if i := strings.IndexAny(s, delimiters); i >= 0 {
+		return s[:i]
+	}
+	return s
+}
+
+func cutSegments(p, delimiters string) string {
+	segments := strings.Split(p, "/")
+	for i, s := range segments {
+		segments[i] = cutAt(s, delimiters)
+	}
+	return strings.Join(segments, "/")
+}
+
+// ignoredByWindows matches the end of a name that has dots, spaces, or an NTFS stream as in a.txt::$DATA.
+var ignoredByWindows = regexp.MustCompile(`([^./])(?:[. ]+|::?\$[^/]*)(/|$)`)
+
+func asOnWindows(p string) string {
+	return ignoredByWindows.ReplaceAllString(strings.ReplaceAll(p, `\`, "/"), "$1$2")
+}
+
+// withoutHost reads //a/b as the path /b at the host a.
+func withoutHost(p string) string {
+	if !strings.HasPrefix(p, "//") {
+		return p
+	}
+	_, rest, _ := strings.Cut(strings.TrimLeft(p, "/"), "/")
+	return "/" + rest
+}
+
+// fold returns the same text for paths that differ only in case, in their Unicode form, or as for S3 in a + for a space.
+func fold(p string) string {
+	if strings.ContainsFunc(p, func(r rune) bool { return r > '~' }) {
+		p = strings.ToUpper(norm.NFC.String(p)) // some letters, such as the long s, meet only in upper case
+	}
+	return strings.ReplaceAll(strings.ToLower(p), "+", " ")
+}

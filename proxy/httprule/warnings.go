@@ -1,0 +1,80 @@
+package httprule
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+)
+
+const (
+	pathRemedy = "a path has no regular expressions or modifiers; write /vod/ for a folder, or /vod/*.{ts,m4s} for " +
+		"some files"
+	redirectRemedy = "there are no variables: redirect appends the rest of the path and the query, and https-only " +
+		"keeps the host"
+)
+
+var (
+	// nginxLocation matches the modifiers of a location, the usual parts of a regular expression, and unexpanded braces.
+	nginxLocation = regexp.MustCompile(`^/(location |(~\*?|=)[ /.])|[|^{}]|\$$|\.\+|[^/]/?\.\*[.)]|\[\w-\w|\*.*[(\[]`)
+	// variable matches a variable of nginx, or a placeholder of Caddy.
+	variable = regexp.MustCompile(`\$\{?[a-z][a-z_]{2,}|\$\d\b|\{[a-z][a-z_.]+\}`)
+)
+
+// variableRemedies has what replaces the variables whose names contain a text.
+var variableRemedies = []struct{ text, remedy string }{
+	{"cache_status", "responses have the header Cache-Status"},
+	{"remote_addr", "origins get the viewer's address in X-Forwarded-For"},
+	{"forwarded_for", "origins get X-Forwarded-For anyway"},
+	{"scheme", "origins get X-Forwarded-Proto anyway"},
+	{"http_origin", "use the rule option cors"},
+	{"host", "-origin.host preserve sends origins the viewer's host"},
+	{"request_id", "requests and responses have the header X-Request-ID"},
+}
+
+// HeaderWarning describes nginx's syntax in a header line, or returns "". It does not quote the value, which may be a
+// secret.
+func HeaderWarning(line string) string {
+	name, value, _ := strings.Cut(line, ":")
+	if found := variable.FindString(value); found != "" {
+		remedy := "write a fixed value"
+		for _, v := range variableRemedies {
+			if strings.Contains(found, v.text) {
+				remedy = v.remedy
+			}
+		}
+		return name + " is sent as it is written, since there are no variables; " + remedy
+	}
+	if strings.HasSuffix(strings.TrimSuffix(value, ";"), " always") {
+		return name + ` is sent with the word "always"; remove it, since errors get the header anyway`
+	}
+	return ""
+}
+
+// Warnings describes nginx's syntax in the rules, which they take literally.
+func (s *Set) Warnings() (all []string) {
+	for _, r := range s.all {
+		warnIf := func(isFound bool, text string) {
+			if isFound {
+				all = append(all, fmt.Sprintf("-rule %s: %s", r.Path, text))
+			}
+		}
+		warnIf(nginxLocation.MatchString(r.Path), "this is taken literally, since "+pathRemedy)
+		warnIf(variable.MatchString(string(r.redirect.text)), "the target is taken literally, since "+redirectRemedy)
+		warnIf(r.status.code == 444, "the status 444 is sent, and does not close the connection; use 403")
+		warnIf(slices.Contains(r.referers, "blocked") || slices.Contains(r.referers, "server_names"),
+			"referer takes blocked and server_names for hosts; remove them, since the edge's own pages are allowed")
+		warnIf(slices.ContainsFunc(slices.Concat(r.unkeyed, r.credentials.values, r.dropped), variable.MatchString),
+			"there are no variables; write the plain name, such as token for $arg_token")
+		for _, line := range r.headers.Values() {
+			text := HeaderWarning(line)
+			warnIf(text != "", text)
+		}
+	}
+	return all
+}
+
+// NeedsHTTPS reports whether any rule has https-only.
+func (s *Set) NeedsHTTPS() bool {
+	return slices.ContainsFunc(s.all, func(r *Rule) bool { return r.httpsOnly.isOn })
+}
