@@ -11,7 +11,7 @@ import (
 // "a/..." matches a and every package below it, "a/*" only those below it.
 const (
 	system = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock " +
-		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable "
+		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable proxy/localfile "
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* " +
 		"proxy/hashlru proxy/verdict proxy/renumber "

@@ -1,7 +1,6 @@
 package vod
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,11 +14,11 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/localfile"
 	"weir/proxy/pathrule"
 	"weir/proxy/search"
 	"weir/splitter/internal/format/manifest"
@@ -59,19 +58,6 @@ var unsupportedFormats = []string{".avi", ".flv", ".wmv", ".mpg", ".mpeg", ".ogv
 
 func formatOf(name string) mediaFileType { return mediaFormats[strings.ToLower(path.Ext(name))] }
 
-// systemFolders are the recycle bins, snapshots and thumbnails of NAS systems and Windows, in lower case.
-var systemFolders = []string{
-	"#recycle", "#snapshot", "@eadir", "@recycle", "@recently-snapshot", "$recycle.bin", "recycler",
-	"network trash folder", "system volume information",
-}
-
-// isHidden reports whether an element of a relative path is a system folder or starts with a dot, as ".." does too.
-func isHidden(name string) bool {
-	return name != "." && slices.ContainsFunc(strings.Split(name, "/"), func(element string) bool {
-		return strings.HasPrefix(element, ".") || slices.Contains(systemFolders, strings.ToLower(element))
-	})
-}
-
 // fileURL returns the URL of the file with the given name in a folder.
 func fileURL(name string) string { return (&url.URL{Scheme: "file", Path: "/" + name}).String() }
 
@@ -87,54 +73,17 @@ func nameOf(fileURL string) string {
 // open opens a media file or a directory. It returns errNoAsset for anything else, and for what is hidden or outside
 // the folder. These rules apply to the target of a symbolic link too.
 func (f localFolder) open(name string) (*os.File, fs.FileInfo, error) {
-	if !fs.ValidPath(filepath.ToSlash(strings.ToValidUTF8(name, "?"))) || isHidden(name) {
-		return nil, nil, errNoAsset
-	}
-	file, info, err := f.openTarget(name)
+	isMedia := func(name string) bool { return formatOf(name).contentType != "" }
+	file, info, err := localfile.Open(string(f), name, isMedia)
 	switch {
-	case err == nil, errors.Is(err, errNoAsset):
-		return file, info, err
+	case err == nil:
+		return file, info, nil
 	case errors.Is(err, fs.ErrPermission):
 		return nil, nil, asset.FormatError("the edge has no permission to read the file")
-	case errors.Is(err, syscall.EIO), errors.Is(err, syscall.EMFILE), errors.Is(err, syscall.ENFILE),
-		errors.Is(err, syscall.ESTALE):
+	case localfile.IsOutage(err):
 		return nil, nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: err}
 	}
 	return nil, nil, errNoAsset
-}
-
-func (f localFolder) openTarget(name string) (*os.File, fs.FileInfo, error) {
-	dir, err := filepath.EvalSymlinks(string(f))
-	if err != nil {
-		return nil, nil, err
-	}
-	target, err := filepath.EvalSymlinks(filepath.Join(dir, name))
-	if err != nil {
-		return nil, nil, err
-	}
-	if target, err = filepath.Rel(dir, target); err != nil || isHidden(filepath.ToSlash(target)) {
-		return nil, nil, errNoAsset
-	}
-	root, err := os.OpenRoot(dir) // confines the access even if a link changes after the checks above
-	if err != nil {
-		return nil, nil, err
-	}
-	defer root.Close() //nolint:errcheck // it is only read
-	isMedia := formatOf(name).contentType != "" && formatOf(target).contentType != ""
-	isServed := func(info fs.FileInfo) bool { return info.IsDir() || info.Mode().IsRegular() && isMedia }
-	if info, err := root.Stat(target); err != nil || !isServed(info) { // opening a device may have side effects
-		return nil, nil, cmp.Or(err, errNoAsset)
-	}
-	file, err := root.OpenFile(target, os.O_RDONLY|syscall.O_NONBLOCK, 0) // it may have become a FIFO
-	if err != nil {
-		return nil, nil, err
-	}
-	info, err := file.Stat()
-	if err != nil || !isServed(info) {
-		file.Close() //nolint:errcheck // it is only read
-		return nil, nil, cmp.Or(err, errNoAsset)
-	}
-	return file, info, nil
 }
 
 // openFile is like open, but does not open a directory.

@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/localfile"
 	"weir/splitter/internal/page"
 )
 
@@ -172,7 +173,7 @@ func (m *mount) candidate(name string, mode fs.FileMode) (f listedFile, ok bool)
 	below, hasPrefix := strings.CutPrefix(name, prefix)
 	wildcard, hasSuffix := strings.CutSuffix(below, suffix)
 	switch {
-	case !hasPrefix || below == "" || isHidden(name):
+	case !hasPrefix || below == "" || localfile.IsHidden(name):
 		return f, false
 	case mode.IsDir():
 		f.Type, f.Path, f.Name = page.SubfolderEntry, m.pathPrefix+below, path.Base(below)
