@@ -71,6 +71,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/host"
+	"weir/proxy/search"
 	"weir/proxy/uplink"
 	"weir/proxy/verdict"
 )
@@ -95,6 +96,7 @@ type Cache struct {
 	offload     *offload.Monitor
 	prefetch    *prefetch.Prefetcher
 	uplink      *uplink.Scheduler
+	folders     search.LocalFiles // the file:// origins; may be nil
 	grants      *cors.Grants
 	purges      purgeState
 	fastPath    fastPathResponsePool
@@ -128,6 +130,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
+	c.folders, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
 	c.prefetch, c.uplink = prefetch.New(c.live, &c.keys), uplink.Of(env.Upstream)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {

@@ -30,8 +30,9 @@ type pathOptions struct {
 func (c *Cache) optionsOf(path string) pathOptions {
 	chain := c.options().rules.AppendMatches(make(httprule.Chain, 0, 8), path)
 	ttl, isSet := chain.TTL()
+	isLocal := c.folders != nil && c.folders.IsLocal(path)
 	return pathOptions{
-		ttl: ttl, isBypassed: isSet && ttl == 0, unkeyed: chain.Unkeyed(), credentials: chain.Credentials(),
+		ttl: ttl, isBypassed: isLocal || isSet && ttl == 0, unkeyed: chain.Unkeyed(), credentials: chain.Credentials(),
 	}
 }
 

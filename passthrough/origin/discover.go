@@ -157,6 +157,8 @@ func (d *discovery) upsertDiscovered(f report.DiscoveredOrigin) *catalog.Entry {
 	d.table.changes[s] = true
 	d.table.origins[s] = nil
 	d.table.add(s)
+	d.table.indexFolders()
+	d.table.hasDiscovered = true
 	d.table.replace(s, []*origin{o})
 	return s
 }

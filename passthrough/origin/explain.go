@@ -53,5 +53,8 @@ func destinationOf(e *catalog.Entry, u *url.URL) Destination {
 	if e.IsHTTP() {
 		target = e.HTTPURL(u)
 	}
+	if e.IsFolder() {
+		target.Path = e.Folder + target.Path
+	}
 	return Destination{Name: e.Name, URL: e.Redact(proxy.Redact(target)), State: "idle", IsBackup: e.Rank > 0}
 }

@@ -59,7 +59,7 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	res := best.res
 	switch _, isDuplex := res.Body.(io.Writer); {
-	case isDuplex, req.Method == http.MethodHead:
+	case isDuplex, req.Method == http.MethodHead, b.IsLocal(req.URL.Path):
 	case forward.IsBuffered(res.Body):
 		b.uplink.CountResponse(res)
 	default: // outside the resumable body, which would take a pause for a stall

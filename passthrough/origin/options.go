@@ -61,8 +61,8 @@ func Flags(fs *flag.FlagSet) *Options {
 	origins := catalog.OriginsFlag{ListFlag: (*catalog.ListFlag)(&o.Origins)}
 	sources := catalog.SourcesFlag{ListFlag: (*catalog.ListFlag)(&o.Sources)}
 	fs.Var(origins, "origin",
-		"`URL` of an origin server, as rtsp(s)://, rtmp(s):// or http(s)://host:port[/base]; repeatable. "+
-			origins.Options().Usage())
+		"`URL` of an origin server, as rtsp(s)://, rtmp(s):// or http(s)://host:port[/base], or of a local folder, "+
+			"as file:///srv/www; repeatable. "+origins.Options().Usage())
 	// The name has the splitter's prefix because the splitter pulls sources. It is registered here because only this
 	// package knows the addresses of origins.
 	fs.Var(sources, "splitter.source",

@@ -16,6 +16,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/capacity"
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/folder"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/moment"
@@ -101,7 +102,9 @@ func (d *dialer) newOrigin(s *catalog.Entry, st *originState, addr netip.Addr, s
 	if s.IsTLS() {
 		o.tlsSessions = tls.NewLRUClientSessionCache(1)
 	}
-	if s.IsHTTP() {
+	if s.IsFolder() {
+		o.http = folder.Transport{Dir: s.Folder, Log: d.log}
+	} else if s.IsHTTP() {
 		dial := func(ctx context.Context) (net.Conn, error) { return d.dialHTTP(ctx, o) }
 		o.http = httpclient.NewTransport(dial, d.log)
 	}

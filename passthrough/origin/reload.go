@@ -46,7 +46,7 @@ func (b *Balancer) Configure(o Options) error {
 func (b *Balancer) logUnusedProxy(added map[*catalog.Entry][]*origin) {
 	var direct []string
 	for e := range added {
-		if e.IsHTTP() && !e.UsesProxy {
+		if e.IsHTTP() && e.IsDialed() && !e.UsesProxy {
 			direct = append(direct, e.HostPort())
 		}
 	}

@@ -158,7 +158,7 @@ func (b *Balancer) Ready() error {
 		}
 		return alert.NoInputs.Wrap(proxy.DegradedError(errNoOrigins.Error()))
 	}
-	pools := slices.Clone(b.table.pools)
+	pools := b.table.serverPools()
 	for _, s := range b.table.configs {
 		if s.Source != "" {
 			pools = append(pools, b.table.sources[s.Source])
@@ -179,12 +179,11 @@ func (b *Balancer) Usable() error {
 	if b.table.isEmpty() && !b.opts.Optional {
 		return errNoOrigins
 	}
-	if len(b.table.pools) == 0 || slices.ContainsFunc(b.table.pools, func(p *pool) bool {
-		return p.outage(time.Now()) == ""
-	}) {
+	pools := b.table.serverPools()
+	if len(pools) == 0 || slices.ContainsFunc(pools, func(p *pool) bool { return p.outage(time.Now()) == "" }) {
 		return nil
 	}
-	return alert.Outage.Wrap(errors.New(outages(b.table.pools)))
+	return alert.Outage.Wrap(errors.New(outages(pools)))
 }
 
 // KeepsHost reports whether the client's host name is sent to HTTP and RTMP origins (-origin.host preserve). If so,

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/passthrough/internal/catalog"
@@ -18,6 +19,8 @@ type originTable struct {
 	opts    *Options
 	index   *search.Index // which origins have which streams
 
+	localPools atomic.Pointer[pathrule.Table[bool]] // pool.isLocal by prefix; nil if no pool is
+
 	mu      sync.Mutex
 	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins
 	pools   []*pool
@@ -31,6 +34,7 @@ type originTable struct {
 
 	retired           []*origin       // removed from the configuration or from DNS, but still serving sessions
 	discoveryDeadline time.Time       // end of the startup grace period; see ExpectDiscovery
+	hasDiscovered     bool            // an agent has added an origin at some time
 	probing           bool            // probes are running, so a down origin can recover
 	pendingDrains     map[string]bool // of RestoreDrains: addresses of hostnames that are not resolved yet
 	sharedDrains      map[string]bool // by name
@@ -47,8 +51,12 @@ func (t *originTable) addSource(s *catalog.Entry) {
 	p.refill(t.origins)
 }
 
-// isEmpty reports whether there is no origin or source of any kind.
-func (t *originTable) isEmpty() bool { return len(t.configs) == 0 && t.catalog.IsEmpty() }
+// isEmpty reports whether there is no origin or source of any kind. Folders do not count at an edge that has had
+// discovered origins, since those leave the table when they are down.
+func (t *originTable) isEmpty() bool {
+	counts := func(e *catalog.Entry) bool { return !e.IsFolder() || !t.hasDiscovered }
+	return !slices.ContainsFunc(t.configs, counts) && t.catalog.IsEmpty()
+}
 
 // allLocked returns the origins of all entries, in order. t.mu must be held.
 func (t *originTable) allLocked() (all []*origin) {
@@ -157,6 +165,7 @@ func (t *originTable) prune() {
 			t.addPool(p)
 		}
 	}
+	t.indexFolders()
 }
 
 // regroup updates the pools after a reload: it adds new entries and drops removed ones.

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -28,6 +29,9 @@ func IsHidden(name string) bool {
 	})
 }
 
+// volumeVersion matches the folder to which Kubernetes links the files of a ConfigMap.
+var volumeVersion = regexp.MustCompile(`^\.\.\d[\d_.]*/`)
+
 // Open opens a directory, or a regular file whose name the caller accepts. It returns fs.ErrNotExist for anything else,
 // and for what is hidden or outside the folder. These rules apply to the target of a symbolic link too.
 //
@@ -44,7 +48,8 @@ func Open(folder, name string, accepts func(name string) bool) (*os.File, fs.Fil
 	if err != nil {
 		return nil, nil, err
 	}
-	if target, err = filepath.Rel(dir, target); err != nil || IsHidden(filepath.ToSlash(target)) {
+	target, err = filepath.Rel(dir, target)
+	if err != nil || IsHidden(volumeVersion.ReplaceAllString(filepath.ToSlash(target), "")) {
 		return nil, nil, fs.ErrNotExist
 	}
 	root, err := os.OpenRoot(dir) // confines the access even if a link changes after the checks above

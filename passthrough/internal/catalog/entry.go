@@ -24,6 +24,7 @@ type Entry struct {
 	Port   string
 	URL    *url.URL // includes credentials; the path is the base path, or a source's stream
 	Source string   // the path that a source serves; empty for an -origin
+	Folder string   // the directory of a file:// origin, whose URL has no path
 
 	Paths      []string // canonical path prefixes of its pools
 	Weight     int
@@ -62,11 +63,19 @@ func (c *Entry) LiteralAddr() (netip.Addr, bool) {
 	return addr, err == nil
 }
 
-// Protocol returns the scheme without regard to TLS, or "" if the entry is not dialed.
-func (c *Entry) Protocol() string { return proxy.Schemes[c.URL.Scheme].Protocol }
+// Protocol returns the scheme without regard to TLS, "http" for a folder, or "" if the entry joins no pool.
+func (c *Entry) Protocol() string {
+	if c.IsFolder() {
+		return "http"
+	}
+	return proxy.Schemes[c.URL.Scheme].Protocol
+}
 
-// IsHTTP reports whether the URL is http:// or https://.
-func (c *Entry) IsHTTP() bool { return proxy.Schemes[c.URL.Scheme].HTTP }
+// IsHTTP reports whether the URL is http:// or https://, or names a folder.
+func (c *Entry) IsHTTP() bool { return c.Protocol() == "http" }
+
+// IsFolder reports whether the entry is a local folder.
+func (c *Entry) IsFolder() bool { return c.Folder != "" }
 
 // IsRTSP reports whether the URL is rtsp:// or rtsps://.
 func (c *Entry) IsRTSP() bool { return proxy.Schemes[c.URL.Scheme].Relayable }
@@ -153,7 +162,9 @@ func (c *Entry) Target(escaped string) *url.URL {
 // always uses its own URL.
 func (c *Entry) HTTPURL(u *url.URL) *url.URL {
 	out := *c.URL
-	if c.Source == "" {
+	if c.IsFolder() {
+		out.Path = u.Path[len(c.strippedPrefix(u.Path)):]
+	} else if c.Source == "" {
 		path := strings.TrimSuffix(out.EscapedPath(), "/") + c.strip(proxy.OriginalPath(u), u.Path)
 		proxy.SetPath(&out, cmp.Or(path, "/"))
 	}

@@ -98,6 +98,9 @@ func redactSource(raw string) string {
 // redactText is like proxy.Redact for text that may not be a valid URL. It keeps only the scheme and host, because some
 // cameras put the password in the path. If an unescaped password may extend past the host, it keeps only the scheme.
 func redactText(raw string) string {
+	if name, _, _ := strings.Cut(raw, "#"); strings.HasPrefix(name, "file:///") {
+		return name
+	}
 	scheme, rest, ok := strings.Cut(raw, "://")
 	if ok {
 		scheme += "://"

@@ -120,12 +120,22 @@ func (c *Entry) finishOrigin(raw string) (problems []error) {
 	return problems
 }
 
+func parseOrigin(raw string) (*Entry, []error) {
+	switch {
+	case isFolderURL(raw):
+		return parseFolder(raw)
+	case strings.HasPrefix(raw, "/") && !strings.Contains(raw, "//"):
+		return nil, []error{errors.New("file:// is missing before the folder")}
+	}
+	return parseConfig(raw, originRole)
+}
+
 // ParseOrigins parses the -origin entries, in order.
 func ParseOrigins(raws []string) (configs []*Entry, err error) {
 	var errs []error
 	seen := map[string]bool{} // protocol and name must be unique, since a dial can request an origin by name
 	for _, raw := range raws {
-		s, problems := parseConfig(raw, originRole)
+		s, problems := parseOrigin(raw)
 		if s != nil {
 			s.Raw = raw
 			problems = append(problems, s.finishOrigin(raw)...)

@@ -236,6 +236,9 @@ func (e *explainer) explainFile(mode string) {
 		return
 	case e.cfg.VOD.HasHTTPPath(e.Path) || e.cfg.VOD.IsLocal(e.Path):
 		e.Reason, e.Stream, e.Origins = "the path matches -vod", e.viewer.Route.Stream, nil
+	case e.cfg.Balancer.IsLocal(e.Path):
+		e.Reason = "the URL is a file in a local folder, which is not cached"
+		return
 	case len(e.Origins) == 0:
 		e.Reason = "no HTTP origin serves this path"
 	default:

@@ -65,7 +65,7 @@ func (s *Server) relayedRTSP() map[string]proxiedStream {
 func (s *Server) servingOrigins() map[string][]string {
 	all := map[string][]string{}
 	for _, o := range s.cfg.Balancer.Servers() {
-		if !proxy.Schemes[o.Scheme].HTTP {
+		if !proxy.Schemes[o.Scheme].HTTP && o.Scheme != "file" {
 			continue
 		}
 		for _, file := range o.Streams {

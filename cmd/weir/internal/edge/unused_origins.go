@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -32,7 +33,8 @@ func (c *Config) unusedOriginAlerts(balancer *passthrough.Balancer) alert.Source
 			})
 		}
 		for _, o := range balancer.Servers() {
-			if remedy := missing[proxy.Schemes[o.Scheme].Protocol]; remedy != "" && !o.Discovered {
+			protocol := cmp.Or(proxy.Schemes[o.Scheme].Protocol, "http") // of a folder
+			if remedy := missing[protocol]; remedy != "" && !o.Discovered {
 				add(o.Name, "the origin "+o.Scheme+"://"+o.Name, remedy)
 			}
 		}

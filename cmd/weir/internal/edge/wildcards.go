@@ -70,6 +70,7 @@ func (c *Config) warnings() []string {
 			all = append(all, "-origin or -source: the header "+text)
 		}
 	}
+	all = append(all, c.Origins.FolderWarnings()...)
 	if c.rules.NeedsHTTPS() && c.Front.HTTPS == "" && len(c.Front.Trusted()) == 0 {
 		all = append(all, "-rule: no request can satisfy https-only; set -https, or name the balancer that "+
 			"terminates TLS in -trusted-proxies")

@@ -30,6 +30,7 @@ func TestSyntaxWithoutMeaningGetsAWarning(t *testing.T) {
 		"rule: {'/*.(ts|m4s)': {ttl: 1h}}":             "no regular expressions",
 		"rule: {/: {https-only: true}}":                "set -https",
 		"origin: 'http://h#header=X-IP: $remote_addr'": "X-IP .* X-Forwarded-For",
+		"origin: file:///no/such/folder":               "folder serves nothing for now: no such file",
 		"source: {/cam: 'rtsp://u:*@h/*'}":             "^$",
 		"vod: {/cam/*: 'http://h/*.mp4'}":              "^$",
 	} {
