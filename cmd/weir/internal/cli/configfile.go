@@ -63,7 +63,8 @@ func (p *parsedConfigFile) readFile(fs *flag.FlagSet, isShared bool) error {
 	if err != nil {
 		return ConfigFileError{fmt.Errorf("-config: %w", err)}
 	}
-	err = p.read(fs, textfile.Clean(text), isShared)
+	text = textfile.Clean(text)
+	err = p.notePasteErrors(text, p.read(fs, text, isShared))
 	var errs []error
 	for _, m := range p.Errors {
 		errs = append(errs, fmt.Errorf("%s: %w", name, m))
