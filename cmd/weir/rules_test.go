@@ -145,7 +145,7 @@ func TestDeniedStreamHasNoOtherURL(t *testing.T) {
 	p := startProgram(t, "-source /hidden=%s -source /open=%[1]s -rtmp %s -rule /hidden#status=403 "+
 		"-rule /open#referer=example.com", camera, rtmp)
 	c := dialRaw(t, p.http)
-	for _, suffix := range []string{"/", "/index.m3u8", "/live.mp4", ".flv", ".ts", ".aac", ".m3u"} {
+	for _, suffix := range []string{"/", "/index.m3u8", "/live.mp4", ".flv", ".ts", ".aac", ".m3u", ".m3u8"} {
 		c.want("HEAD /hidden"+suffix, "403 Forbidden")
 	}
 	c.want("POST /hidden/whep", "403 Forbidden")

@@ -20,13 +20,14 @@ import (
 // served instead.
 type nextHandlerWriter struct {
 	http.ResponseWriter
-	header      http.Header // used until the response is committed
-	state       atomic.Int32
-	code        int
-	body        []byte // of a buffered response
-	isTruncated bool   // the body exceeded maxBufferedError
-	wasPresent  bool   // the file existed before, so a server error is passed on too
-	isPost      bool
+	header        http.Header // used until the response is committed
+	state         atomic.Int32
+	code          int
+	body          []byte // of a buffered response
+	isTruncated   bool   // the body exceeded maxBufferedError
+	wasPresent    bool   // the file existed before, so a server error is passed on too
+	isPost        bool
+	isDenialFinal bool // 403 is the origin's verdict on the viewer, rather than a hidden 404
 
 	// hasStream reports whether the splitter should still try a request that the next mode has refused for lack of a
 	// viewer slot. A page needs no slot, and the viewer may already hold one for the stream.
@@ -49,14 +50,16 @@ const maxBufferedError = 64 << 10
 func (s *Router) tryFile(
 	w http.ResponseWriter, r *http.Request, route proxy.Route,
 ) (o *nextHandlerWriter, served bool) {
-	key := fileKey(r)
-	if s.files.isAbsent(key) || r.Method == http.MethodOptions && !s.files.present.Contains(key) {
+	key, isPlaylist := fileKey(r), route.Suffix == PlaylistSuffix
+	isAbsent := !isPlaylist && s.files.isAbsent(key)
+	if isAbsent || r.Method == http.MethodOptions && !s.files.present.Contains(key) {
 		return nil, false
 	}
 	attempt := fileRequest(r)
 	ctx, cancel := context.WithCancel(attempt.Context())
 	o = &nextHandlerWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
 	o.isPost = r.Method == http.MethodPost
+	o.isDenialFinal = isPlaylist && !s.cfg.Feeds.IsSource(route.Stream) && !s.AcceptsPublishers(route.Stream)
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
 	checked := make(chan struct{})
 	timer := time.AfterFunc(s.FileTimeout, func() {
@@ -153,6 +156,8 @@ func isMissing(code int) bool {
 // mayBeStream reports whether a response leaves the URL to a stream.
 func (w *nextHandlerWriter) mayBeStream(code int) bool {
 	switch {
+	case code == http.StatusForbidden:
+		return !w.isDenialFinal
 	case isMissing(code):
 		return true
 	case code >= http.StatusInternalServerError:

@@ -16,6 +16,10 @@ import (
 // SHOUTcast players append it to a URL, often followed by a file name that has no meaning.
 const MountSuffix = "/;"
 
+// PlaylistSuffix is the Suffix of NAME.m3u8. Every playlist at an HTTP origin has that form too, so the origin is always
+// asked, and waited for.
+const PlaylistSuffix = ".m3u8"
+
 // A Route is one URL form that a protocol serves. Exactly one of Suffix, Prefix and Resolve is set.
 type Route struct {
 	Kind proxy.RouteKind
@@ -175,7 +179,7 @@ func (s *Router) rootEntry(path string) *Route {
 func (s *Router) resolveSuffix(of *Route, path, suffix string) proxy.Route {
 	r := proxy.Route{Kind: of.Kind, Stream: path[:len(path)-len(suffix)], Suffix: suffix}
 	switch feeds := s.cfg.Feeds; {
-	case r.Kind == proxy.RouteSegmented:
+	case r.Kind == proxy.RouteSegmented && (!of.isExtension() || proxy.IsCleanPath(r.Stream)):
 		r.Exists = of.Prefix != ""
 	case of.InSourcePath && feeds.IsSource(path):
 		r.Stream, r.Exists = path, true

@@ -163,19 +163,19 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 }
 
 // mayBeFile reports whether an origin's file may be served at the URL of route. It cannot for a Prefix or Resolve
-// route, for a published stream, or for a publisher that is forwarded.
+// route, for a published stream other than as NAME.m3u8, or for a publisher that is forwarded.
 func (s *Router) mayBeFile(route proxy.Route) bool {
 	if route.Alias != "" {
 		return false
 	}
-	return route.Stream == "" ||
+	return route.Stream == "" || route.Suffix == PlaylistSuffix ||
 		route.Suffix != "" && s.reserved(route.Suffix) == nil && !s.cfg.Feeds.HasPublisher(route.Stream)
 }
 
 // overlapOf says whether a request for a stream that is not running could start a search among RTMP origins, although
 // it may be meant for an HTTP origin.
 func (s *Router) overlapOf(r *http.Request, route proxy.Route) search.Overlap {
-	if route.Stream == "" || route.Exists {
+	if route.Stream == "" || route.Exists || route.Suffix == PlaylistSuffix && s.IsKnown(route.Stream) {
 		return search.NoOverlap
 	}
 	return s.cfg.Feeds.OverlapOf(r, route.Stream)
@@ -276,6 +276,8 @@ func (s *Router) isLive(ctx context.Context, r *http.Request, route proxy.Route)
 		return r.URL.Path != "/" && route.Kind != proxy.RouteChannelList
 	case route.Kind == proxy.RoutePublish:
 		return true
+	case route.Suffix == PlaylistSuffix:
+		return false
 	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
 	// it.
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):

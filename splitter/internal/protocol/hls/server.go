@@ -118,6 +118,8 @@ func Register(cfg Config) (record func(context.Context)) {
 	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.serveFast
 	route.ServePast = nil
 	cfg.Router.Handle(route)
+	cfg.Router.Handle(web.Route{Kind: proxy.RouteSegmented, Suffix: web.PlaylistSuffix, Serve: s.redirectShortURL,
+		ServePast: s.redirectShortURL})
 	return s.record
 }
 

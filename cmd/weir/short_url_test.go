@@ -1,0 +1,40 @@
+package main
+
+import (
+	"cmp"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/origintest"
+	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
+)
+
+func TestShortPlaylistURL(t *testing.T) {
+	t.Parallel()
+	var status atomic.Int32
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		http.Error(w, "from the origin", cmp.Or(int(status.Load()), http.StatusNotFound))
+	}))
+	defer web.Close()
+	const stream = harness.LivePath
+	rtsp, rtmp := edgetest.Origin(t, origintest.Options{}).URL(), proxytest.ClosedAddr(t)
+	p := startProgram(t, "-mode splitter,passthrough -origin %s -origin %s -rtmp %s -publish /in/", rtsp, web.URL, rtmp)
+	alone := startProgram(t, "-source /cam=%s -push /cam=rtmp://%s/in/a", rtsp+stream, rtmp)
+	dialRaw(t, alone.http).want("GET /cam.m3u8?a=b", "302 Found", "Location: cam/ts.m3u8?a=b\r", "Allow-Origin: *")
+	awaitBody(t, p.http+"/in/a.m3u8", "#EXT-X-STREAM-INF")
+	c := dialRaw(t, p.http)
+	c.want("GET "+stream+".m3u8", "302 Found")
+	c.want("GET /unknown.m3u8", "404 Not", "from the origin")
+	c.want("GET "+stream+"/a/...m3u8", "404 Not")
+
+	status.Store(http.StatusForbidden)
+	c.want("GET "+stream+".m3u8", "403 Forbidden", "from the origin")
+	c.want("GET /in/a.m3u8", "302 Found") // a bucket hides that it lacks a file
+	status.Store(http.StatusOK)
+	c.want("GET "+stream+".m3u8", "200 OK", "from the origin")
+	c.want("GET /in/a.m3u8", "200 OK", "from the origin")
+}
