@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -128,7 +129,10 @@ func (c *simCluster) stopCamera() {
 
 var stragglerSegment = regexp.MustCompile(`EXTINF:0\.[12]0*,\n.*\n#EXT-X-DISCONTINUITY\n`)
 
-// A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not.
+var periodTag = regexp.MustCompile(`<Period.*`)
+
+// A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not. The
+// MPD ends with it.
 func TestEndOfALiveStream(t *testing.T) {
 	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
 		a, b := c.add("a"), c.add("b")
@@ -161,12 +165,23 @@ func TestEndOfALiveStream(t *testing.T) {
 				t.Errorf("a frame from before the outage has a segment of its own:\n%s", atA)
 			}
 		}
+		running := a.file("manifest.mpd")
 		atA, atB := follow(32)
+		for _, e := range []*simEdge{a, b} {
+			mpd := e.file("manifest.mpd")
+			isEnded := strings.Contains(mpd, "mediaPresentationDuration") && !strings.Contains(mpd, "minimumUpdatePeriod")
+			if !isEnded || !slices.Equal(periodTag.FindAllString(mpd, -1), periodTag.FindAllString(running, -1)) {
+				t.Errorf("%s ends\n%s\nwith\n%s", e.name, running, mpd)
+			}
+		}
 		check(a, atA, true)
 		check(b, atB, true)
 		time.Sleep(time.Minute)
 		if status, _ := b.fetch(name); status == http.StatusOK {
 			t.Error("the ended playlist is kept for ever")
+		}
+		if status, _ := b.fetch("manifest.mpd"); status == http.StatusOK {
+			t.Error("the ended MPD is kept for ever")
 		}
 	})
 }

@@ -39,6 +39,11 @@ func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
 	return mux.mpd.manifest(ctx, []*hls.Muxer{mux.source}, mux.query)
 }
 
+// FinalManifest returns the MPD that ends the stream of a sealed muxer.
+func (mux *Muxer) FinalManifest(ctx context.Context) (*hls.Response, error) {
+	return mux.mpd.finalManifest(ctx, []*hls.Muxer{mux.source}, mux.query)
+}
+
 // ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.
 var ErrRetry = errors.New("the segment has just been completed; reload the manifest")
 

@@ -40,3 +40,12 @@ func (l *Ladder) Manifest(ctx context.Context) (*hls.Response, error) {
 	}
 	return l.mpd.manifest(ctx, members, l.query)
 }
+
+// FinalManifest is Muxer.FinalManifest.
+func (l *Ladder) FinalManifest(ctx context.Context) (*hls.Response, error) {
+	members, err := l.source.Wait(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return l.mpd.finalManifest(ctx, members, l.query)
+}

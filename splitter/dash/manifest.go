@@ -20,6 +20,8 @@ type presentation struct {
 	mu        sync.Mutex
 	horizon   time.Duration       // of text: the time that all renditions have reached
 	text      []byte              // without its footer
+	mpd       *manifest.MPD       // of text
+	final     []byte              // see finalManifest
 	histories map[string]*history // by the ID of the muxer
 	newest    change              // that has started a Period
 	pairings  map[pairing]bool    // whether the tracks are aligned
@@ -47,14 +49,31 @@ func (p *presentation) manifest(ctx context.Context, all []*hls.Muxer, query str
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if horizon > p.horizon {
-		p.text, p.horizon = p.render(windows, horizon), horizon
+		p.mpd = p.describe(windows, horizon)
+		p.text, p.horizon = p.mpd.AppendMPD(nil), horizon
 	}
 	end := manifest.AppendLiveEnd(nil, time.Now())
 	return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{p.text, end}}, nil
 }
 
-// render returns the manifest without its footer.
-func (p *presentation) render(windows []window, horizon time.Duration) []byte {
+// finalManifest is manifest for sealed muxers. The MPD has a duration, and announces no update.
+func (p *presentation) finalManifest(ctx context.Context, all []*hls.Muxer, query string) (*hls.Response, error) {
+	res, err := p.manifest(ctx, all, query)
+	if err != nil {
+		return nil, err
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.final == nil {
+		p.mpd.Duration, p.mpd.Live.PublishTime = p.horizon, time.Now()
+		p.final = p.mpd.AppendMPD(nil)
+	}
+	res.Pieces[0] = p.final
+	return res, nil
+}
+
+// describe returns the manifest of the windows up to horizon.
+func (p *presentation) describe(windows []window, horizon time.Duration) *manifest.MPD {
 	end := p.follow(windows, horizon)
 	var renditions [][]manifest.Run
 	var expired time.Duration // some rendition has lost its segments before this time
@@ -77,7 +96,7 @@ func (p *presentation) render(windows []window, horizon time.Duration) []byte {
 		period.ID = last.periodID(period)
 		period.AreAligned = p.keepAlignment(*period, known, last.source.Ladder())
 	}
-	return mpd.AppendMPD(nil)
+	return mpd
 }
 
 // keepAlignment returns a Period.AreAligned that keeps its first answer, since the AdaptationSets of a Period must not

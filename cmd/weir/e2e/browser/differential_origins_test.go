@@ -6,7 +6,6 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"net/http"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -39,8 +38,8 @@ var liveOrigins = map[string]func(*testing.T) liveOrigin{
 	"shaka-dash":  func(t *testing.T) liveOrigin { return shakaOrigin(t, "/live/show.mpd") },
 	"nginx-rtmp":  nginxRTMPOrigin,
 	"seaweedfs":   bucketOrigin,
-	"weir-hls":    func(t *testing.T) liveOrigin { return weirOrigin(t, "/live/show/index.m3u8", "2s") },
-	"weir-dash":   func(t *testing.T) liveOrigin { return weirOrigin(t, "/live/show/manifest.mpd", "8s") },
+	"weir-hls":    func(t *testing.T) liveOrigin { return weirOrigin(t, "/live/show/index.m3u8") },
+	"weir-dash":   func(t *testing.T) liveOrigin { return weirOrigin(t, "/live/show/manifest.mpd") },
 }
 
 // A broadcast is one run of an encoder.
@@ -172,16 +171,12 @@ func uploadHLS(ctx context.Context, t *testing.T, dir string, to *harness.Bucket
 	}
 }
 
-// weirOrigin ends a broadcast after reconnectTimeout. An MPD is then gone, and VLC reloads it only every 5 s.
-func weirOrigin(t *testing.T, manifest, reconnectTimeout string) liveOrigin {
+func weirOrigin(t *testing.T, manifest string) liveOrigin {
 	ingest := proxytest.ClosedAddr(t)
-	addr := harness.StartNode(t, "-http=127.0.0.1:0", "-rtmp", ingest, "-publish=/live/",
-		"-splitter.reconnect-timeout", reconnectTimeout, "-splitter.hls-window=5m").Front.HTTPAddr().String()
-	return liveOrigin{addr: addr, manifest: manifest, broadcast: func(t *testing.T, number int) *broadcast {
-		proxytest.WaitFor(t, "the previous broadcast has ended", func() bool {
-			code, _, _ := harness.Loopback(t).Get("http://" + addr + manifest)
-			return code == http.StatusNotFound
-		})
-		return encodeTo("-f flv rtmp://"+ingest+"/live/show")(t, number)
-	}}
+	n := harness.StartNode(t, "-http=127.0.0.1:0", "-rtmp", ingest, "-publish=/live/",
+		"-splitter.reconnect-timeout=2s", "-splitter.hls-window=5m")
+	return liveOrigin{
+		addr: n.Front.HTTPAddr().String(), manifest: manifest,
+		broadcast: encodeTo("-f flv rtmp://" + ingest + "/live/show"),
+	}
 }

@@ -14,8 +14,8 @@ import (
 )
 
 // A stream ends in two steps. When its source is lost, the open segments are completed. When the feed has ended, its
-// last playlists are kept. Players get them, with EXT-X-ENDLIST, only if the stream cannot be opened again: a feed also
-// ends when its tracks change, and the next one then continues its playlists.
+// last playlists and MPD are kept. Players get them, with an end, only if the stream cannot be opened again: a feed
+// also ends when its tracks change, and the next one then continues its playlists.
 
 // pauseDelay is how long a source may be away before the open segments are completed. A failover takes less.
 const pauseDelay = time.Second
@@ -77,7 +77,7 @@ func (o *feedOutput) pause() localProvider {
 	return local
 }
 
-// An endedStream has the last media playlists and segments of a feed.
+// An endedStream has the last media playlists, MPD and segments of a feed.
 type endedStream struct {
 	respond    respondFunc
 	continuity hls.PlaylistContinuity
@@ -124,7 +124,7 @@ func (o *feedOutput) newEndedStream() *endedStream {
 	}
 	if local := o.pause(); local != nil {
 		if window := local.seal(); window != nil {
-			return &endedStream{finalFiles(window, o.feed.OriginQuery()), state, nil, window.End()}
+			return &endedStream{finalFiles(window, local.finalMPD(), o.feed.OriginQuery()), state, nil, window.End()}
 		}
 	}
 	return nil
@@ -153,9 +153,12 @@ func (s *server) endedStream(ctx context.Context, v *proxy.Viewer) *endedStream 
 }
 
 // finalFiles serves the files of a sealed window. Ended playlists ignore delivery directives (rfc8216bis §6.2.5.2).
-func finalFiles(window *hls.Muxer, query string) respondFunc {
+func finalFiles(window *hls.Muxer, mpd manifestFunc, query string) respondFunc {
 	files := filesOf(window, query)
 	return func(ctx context.Context, name string, _ url.Values) (*hls.Response, error) {
+		if name == manifestName {
+			return mpd(ctx)
+		}
 		if isPlaylist(name) {
 			return window.FinalPlaylist(ctx, name[1:])
 		}
@@ -172,11 +175,11 @@ func isSourceGone(err error) bool {
 	return false
 }
 
-// serveEnded serves a file of an endedStream, and reports whether there is one. New players get none.
+// serveEnded serves a file of an endedStream, and reports whether there is one. New HLS players get none.
 func (s *server) serveEnded(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	e := s.endedStream(r.Context(), v)
-	if e == nil || isEntry(v.Route.Suffix) {
+	if e == nil || isMultivariant(v.Route.Suffix) {
 		return false
 	}
 	if v.Peer && e.peer != nil { // two edges must not ask each other
@@ -186,6 +189,7 @@ func (s *server) serveEnded(w http.ResponseWriter, r *http.Request) bool {
 	if err != nil {
 		return false
 	}
+	a = asRequested(a, v.Route.Suffix, r)
 	ticket := s.Router.Admit(w, r)
 	if ticket == nil {
 		return true

@@ -39,6 +39,7 @@ func (p *ladderProvider) edge() string                       { return "" }
 func (p *ladderProvider) continuity() hls.PlaylistContinuity { return p.hls.Continuity() }
 func (p *ladderProvider) muxers() []*hls.Muxer               { return p.hls.Members() }
 func (p *ladderProvider) pause()                             { p.packager.Pause() }
+func (p *ladderProvider) finalMPD() manifestFunc             { return p.dash.FinalManifest }
 func (p *ladderProvider) isSealed() bool                     { return p.sealed }
 
 func (p *ladderProvider) work() {

@@ -49,7 +49,11 @@ type localProvider interface {
 	pause()
 	// muxers returns the muxer, or those of a ladder that have a playlist.
 	muxers() []*hls.Muxer
+	// finalMPD returns what ends the MPD after seal, with the Periods that players know.
+	finalMPD() manifestFunc
 }
+
+type manifestFunc func(context.Context) (*hls.Response, error)
 
 // windowFiles are the HLS and DASH files of a muxer or a ladder.
 type windowFiles interface {
@@ -170,6 +174,8 @@ func (p *localSegmentProvider) seal() *hls.Muxer {
 	}
 	return p.muxer
 }
+
+func (p *localSegmentProvider) finalMPD() manifestFunc { return p.dash.FinalManifest }
 
 func (p *localSegmentProvider) isSealed() bool { return p.sealed }
 

@@ -126,6 +126,9 @@ func Register(cfg Config) (record func(context.Context)) {
 // isEntry reports whether a name is one of those that players open first.
 func isEntry(name string) bool { return slices.Contains(entryNames, name) }
 
+// isMultivariant reports whether a name is an entry that players do not reload, unlike the MPD.
+func isMultivariant(name string) bool { return isEntry(name) && name != manifestName }
+
 // accepts reports whether the HLS and DASH routes serve a request. It leaves two kinds to the next mode: a peer edge's
 // request for an origin's file, and a blocking reload of index.m3u8. Our index.m3u8 is a multivariant playlist, which
 // players never reload that way.
@@ -263,7 +266,7 @@ func isAbandoned(ctx context.Context, err error) bool {
 
 // fail refuses a request, unless the stream has ended meanwhile and has left the file.
 func (s *server) fail(w http.ResponseWriter, r *http.Request, f *live.Feed, err error) {
-	if v := proxy.ViewerFrom(r.Context()); f.State() == live.Ended && !isEntry(v.Route.Suffix) {
+	if v := proxy.ViewerFrom(r.Context()); f.State() == live.Ended && !isMultivariant(v.Route.Suffix) {
 		_, openErr := s.openFeed(r.Context(), v)
 		if openErr != nil && isSourceGone(openErr) && s.serveEnded(w, r) {
 			return
@@ -297,11 +300,16 @@ func respond(w http.ResponseWriter, r *http.Request, out *feedOutput, name strin
 	if name == tsName && err == nil && a != nil {
 		awaitSegments(r.Context(), a.Pieces[0], out.respond)
 	}
-	if name == manifestName && a != nil {
-		text := manifest.ForQuery(a.Pieces[0], r.URL.Query())
-		a = &hls.Response{Type: a.Type, Pieces: append([][]byte{text}, a.Pieces[1:]...)}
+	return asRequested(a, name, r), cmp.Or(refused, err)
+}
+
+// asRequested applies the query of r to an MPD. a may be nil.
+func asRequested(a *hls.Response, name string, r *http.Request) *hls.Response {
+	if name != manifestName || a == nil {
+		return a
 	}
-	return a, cmp.Or(refused, err)
+	text := manifest.ForQuery(a.Pieces[0], r.URL.Query())
+	return &hls.Response{Type: a.Type, Pieces: append([][]byte{text}, a.Pieces[1:]...)}
 }
 
 func tracksOf(f *live.Feed) diagnose.TrackSelection { return remux.Program.Of(f).Select() }
