@@ -106,17 +106,19 @@ part_encoders() {
 	run -parallel 3 -run "$encoders" $e2e/media -args -encoders "$ffmpeg"
 }
 
-# SIGINT ends each target after 10 s, because -fuzztime can fail it in Go 1.26 (go.dev/issue/75804). Minimizing a
-# large input would take all of that time.
+# Each target runs a number of executions, so that a slow machine tests as much as a fast one. They include its corpus,
+# so it starts without a cached one. Minimizing a large input would use them up.
 part_fuzz() {
-	local limit='timeout --foreground --preserve-status --signal INT 10'
+	local cache=$PWD/build/fuzz
 	local -A folders=(
 		[formats]=splitter/internal/format
 		[splitter]='--exclude-dir=format splitter'
 		[other]=$(ls -d */ | grep -v splitter)
 	)
 	grep -rEo --include='*_test.go' '^func Fuzz\w+' ${folders[$1]} | while IFS=': ' read -r file _ name; do
-		run -run '^$' -fuzz "^$name\$" -fuzzminimizetime 0 -exec "$limit" "./${file%/*}"
+		rm -rf "$cache"
+		run -run '^$' -fuzz "^$name\$" -fuzztime 10000x -fuzzminimizetime 0 "./${file%/*}" \
+			-args -test.fuzzcachedir "$cache"
 	done
 }
 
