@@ -42,7 +42,7 @@ func isInternal(importPath string) bool {
 	case "proxy/cachecontrol", "proxy/httprule", "proxy/durable",
 		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
 		"proxy/pathrule", "proxy/outcome", "proxy/roster", "proxy/declaration", "proxy/proxytest/audience",
-		"proxy/hashlru", "proxy/verdict", "proxy/uplink",
+		"proxy/hashlru", "proxy/verdict", "proxy/uplink", "proxy/localfile",
 		"proxy/manifest", "proxy/manifesturi", "proxy/egress", "proxy/s3", "proxy/search", "proxy/optional",
 		"proxy/renumber", "proxy/icecast":
 		return true
