@@ -16,7 +16,7 @@ import (
 
 // The example in the manual matches the command's output.
 func TestGroupInManual(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/design/vod-delivery.md")
+	page, err := os.ReadFile("../../../../docs/reference/channels.md")
 	proxytest.Must(t, err)
 	_, rest, _ := strings.Cut(string(page), "\nweir group ")
 	line, _, _ := strings.Cut(rest, "#")
