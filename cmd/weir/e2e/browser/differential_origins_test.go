@@ -42,6 +42,8 @@ var liveOrigins = map[string]func(*testing.T) liveOrigin{
 	"weir-dash":   func(t *testing.T) liveOrigin { return weirOrigin(t, "/live/show/manifest.mpd") },
 }
 
+const gopFrames = frameRate
+
 // A broadcast is one run of an encoder.
 type broadcast struct {
 	encoder  *proxytest.Process
@@ -55,7 +57,7 @@ func encodeTo(output string) func(*testing.T, int) *broadcast {
 			frameWidth, frameHeight, frameRate, newFrameID(number, 0), barWidth)
 		args := fmt.Sprintf("-v error -y -progress - -re -f lavfi -i %s -re -f lavfi -i anullsrc=r=48000:cl=mono "+
 			"-c:v libx264 -threads 1 -preset ultrafast -tune zerolatency -qp 20 -g %d -c:a aac %s",
-			source, frameRate, output)
+			source, gopFrames, output)
 		p := proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(args)...))
 		return &broadcast{p, p}
 	}

@@ -89,8 +89,20 @@ func (s *screen) idleTime() time.Duration {
 
 func (s *screen) String() string {
 	all := s.shown()
-	return fmt.Sprintf("%s: %d frames from %v to %v; ended: %v",
-		s.route, len(all), all[:min(1, len(all))], s.last(), s.hasEnded.Load())
+	return fmt.Sprintf("%s: %d frames from %v to %v; ended: %v; jumps: %.300s",
+		s.route, len(all), all[:min(1, len(all))], s.last(), s.hasEnded.Load(), fmt.Sprint(jumpsIn(all)))
+}
+
+// A jump is two frames that a player has shown in a row, but that are not successive.
+type jump struct{ From, To frameID }
+
+func jumpsIn(frames []frameID) (all []jump) {
+	for i := 1; i < len(frames); i++ {
+		if frames[i] != frames[i-1]+1 {
+			all = append(all, jump{frames[i-1], frames[i]})
+		}
+	}
+	return all
 }
 
 // run shows the YUV4MPEG2 that a command writes to its file descriptor 3.
@@ -122,16 +134,17 @@ type framePlayer struct {
 	name    string
 	play    func(*testing.T, []*screen)
 	hasDASH bool
-	// droppedFrames is how many successive frames it may leave out to keep time. That is less than a segment.
-	droppedFrames int
-	// heldFrames is how many it may fetch without showing them. Once VLC has run dry, one reload may not restart it.
-	heldFrames int
+	// keepsTime says that it leaves out frames when the machine is busy, which differs between any two runs.
+	keepsTime bool
+	// holdsLastReload says that it may fetch segments without showing them. Once VLC has run dry, one reload of the
+	// manifest may not restart it.
+	holdsLastReload bool
 }
 
 var framePlayers = []framePlayer{
 	{name: "ffmpeg", play: showWithFFmpeg, hasDASH: true},
-	{name: "vlc", play: showWithVLC, hasDASH: true, droppedFrames: frameRate - 1, heldFrames: 5 * frameRate},
-	{name: "hls.js", play: showWithHLSJS, droppedFrames: frameRate - 1},
+	{name: "vlc", play: showWithVLC, hasDASH: true, keepsTime: true, holdsLastReload: true},
+	{name: "hls.js", play: showWithHLSJS, keepsTime: true},
 }
 
 func showWithFFmpeg(t *testing.T, screens []*screen) {

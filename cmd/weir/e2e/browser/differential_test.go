@@ -3,6 +3,7 @@
 package browser
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -71,13 +72,17 @@ type viewerRoute struct {
 	fetches  map[string]int // of each segment's body
 	latest   string         // of those segments
 
+	loadedAt       map[string]time.Time // of each manifest
+	reloadInterval time.Duration        // the longest between two requests for one
+
 	log proxytest.TailBuffer
 }
 
 func newPair(t *testing.T, origin liveOrigin, player framePlayer) *pair {
 	p := &pair{origin: origin, player: player}
 	add := func(name string, start func(origin string) []string) {
-		r := &viewerRoute{name: name, fetches: map[string]int{}}
+		r := &viewerRoute{name: name}
+		r.takeCounts()
 		r.urls = start(r.startCounter(t, origin.addr))
 		p.routes = append(p.routes, r)
 	}
@@ -107,6 +112,10 @@ func (r *viewerRoute) startCounter(t *testing.T, origin string) string {
 		}
 		r.requests++
 		fmt.Fprintln(&r.log, time.Now().Format("04:05.000"), res.Request.URL.RequestURI(), res.StatusCode)
+		if playlist.Of(path).IsManifest() {
+			r.reloadInterval = max(r.reloadInterval, time.Since(cmp.Or(r.loadedAt[path], time.Now())))
+			r.loadedAt[path] = time.Now()
+		}
 		isCORSProbe := res.Request.Header.Get("Range") == "bytes=0-0"
 		if res.StatusCode/100 == 2 && !playlist.Of(path).IsManifest() && !isCORSProbe {
 			r.fetches[path]++
@@ -130,7 +139,15 @@ func (r *viewerRoute) takeCounts() (requests int, fetches map[string]int) {
 	defer r.mu.Unlock()
 	requests, fetches = r.requests, r.fetches
 	r.requests, r.fetches = 0, map[string]int{}
+	r.reloadInterval, r.loadedAt = 0, map[string]time.Time{}
 	return requests, fetches
+}
+
+// framesPerReload returns how many new frames one reload of a manifest has brought at most.
+func (r *viewerRoute) framesPerReload() frameID {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return frameID(r.reloadInterval * frameRate / time.Second)
 }
 
 // compareAbsence requests the stream before it exists, as an early viewer does.
@@ -182,14 +199,14 @@ func (p *pair) compareBroadcast(t *testing.T, number int, crashes bool) {
 	b.end(crashes)
 	direct := screens[0]
 	proxytest.WaitFor(t, "the direct player comes to rest", func() bool { return direct.idleTime() > quietPeriod })
-	last := direct.last() - frameID(p.player.droppedFrames)
-	if p.player.heldFrames > 0 && !direct.hasEnded.Load() {
-		last -= frameID(p.player.heldFrames)
+	last := direct.last() - p.player.droppedFrames()
+	if p.player.holdsLastReload && !direct.hasEnded.Load() {
+		last -= p.routes[0].framesPerReload()
 		p.waitForLastSegment(t)
 	}
 	waitForFrame(t, screens, last)
 	for _, s := range screens[1:] {
-		if err := compareFrames(s.shown(), direct.shown(), p.player.droppedFrames); err != nil {
+		if err := compareFrames(s.shown(), direct.shown(), p.player.droppedFrames()); err != nil {
 			t.Errorf("%s: %v", s.route, err)
 		}
 		if direct.hasEnded.Load() && !crashes {
@@ -226,22 +243,31 @@ func waitForFrame(t *testing.T, screens []*screen, id frameID) {
 	}
 }
 
-// compareFrames returns an error if got starts in an older broadcast than direct, or has a jump that direct lacks. A
-// player that keeps time may be off by dropped frames in either direction, as when hls.js seeks to the live edge.
-func compareFrames(got, direct []frameID, dropped int) error {
+// droppedFrames returns how many successive frames the player may leave out by itself. An edge can lose only whole
+// segments, each of which has at least a GOP.
+func (p framePlayer) droppedFrames() frameID {
+	if p.keepsTime {
+		return gopFrames - 1
+	}
+	return 0
+}
+
+// compareFrames returns an error if got starts in an older broadcast than direct, or has a jump that direct lacks.
+// Dropped frames are no jump, nor is hls.js's seek to the live edge within its first GOP.
+func compareFrames(got, direct []frameID, dropped frameID) error {
 	if got[0].broadcast() < direct[0].broadcast() {
 		return fmt.Errorf("the player starts at %v", got[0])
 	}
-	isNear := func(a, b frameID) bool { return int(max(a-b, b-a)) <= dropped }
-	for i := 1; i < len(got); i++ {
-		from, to := got[i-1], got[i]
-		isExpected := isNear(from+1, to)
-		for j := 1; j < len(direct) && !isExpected; j++ {
-			isJump := !isNear(direct[j-1]+1, direct[j])
-			isExpected = isJump && isNear(direct[j-1], from) && isNear(direct[j], to)
+	isNear := func(a, b frameID) bool { return max(a-b, b-a) <= dropped }
+	isDrop := func(j jump) bool { return j.To > j.From && isNear(j.From+1, j.To) }
+	expected := slices.DeleteFunc(jumpsIn(direct), isDrop)
+	for _, j := range slices.DeleteFunc(jumpsIn(got), isDrop) {
+		isSeek := isNear(got[0], j.From) && isNear(j.From+1, j.To)
+		isSame := func(d jump) bool {
+			return isNear(d.From, j.From) && isNear(d.To, j.To) && (d.To > d.From) == (j.To > j.From)
 		}
-		if !isExpected {
-			return fmt.Errorf("the player jumps from %v to %v", from, to)
+		if !isSeek && !slices.ContainsFunc(expected, isSame) {
+			return fmt.Errorf("the player jumps from %v to %v", j.From, j.To)
 		}
 	}
 	return nil
