@@ -142,8 +142,9 @@ func TestHTTPSOnly(t *testing.T) {
 func TestDeniedStreamHasNoOtherURL(t *testing.T) {
 	t.Parallel()
 	camera, rtmp := edgetest.Origin(t, origintest.Options{}).URL()+harness.LivePath, proxytest.ClosedAddr(t)
-	p := startProgram(t, "-source /hidden=%s -source /open=%[1]s -rtmp %s -rule /hidden#status=403 "+
-		"-rule /open#referer=example.com", camera, rtmp)
+	srt := harness.FreeUDPAddr(t)
+	p := startProgram(t, "-source /hidden=%s -source /open=%[1]s -rtmp %s -srt %s -publish /hidden/in/ "+
+		"-rule /hidden#status=403 -rule /open#referer=example.com", camera, rtmp, srt)
 	c := dialRaw(t, p.http)
 	for _, suffix := range []string{"/", "/index.m3u8", "/live.mp4", ".flv", ".ts", ".aac", ".m3u", ".m3u8"} {
 		c.want("HEAD /hidden"+suffix, "403 Forbidden")
@@ -160,8 +161,10 @@ func TestDeniedStreamHasNoOtherURL(t *testing.T) {
 			t.Errorf("RTSP %s: %q, %v", path, got, err)
 		}
 	}
-	lower := startProgram(t, "-source /a=rtmp://%s/hidden/a", rtmp)
-	harness.ResponseContains(lower.http+"/a.flv", "200", "")
+	startProgram(t, "-source /a=rtmp://%s/hidden/a#always -source /b=srt://%s?streamid=read:hidden#always "+
+		"-source /c=%s -push /c=rtmp://%[1]s/hidden/in/c", rtmp, srt, camera)
+	awaitBody(t, p.admin+"/api/v1/alerts", "a rule denies")
+	awaitBody(t, p.admin+"/metrics", `protocol="srt",reason="forbidden"`)
 	awaitBody(t, p.admin+"/metrics", `protocol="rtmp",reason="forbidden"`)
 }
 

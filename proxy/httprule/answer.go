@@ -74,6 +74,9 @@ var tooAmbiguous = Answer{Action: Refuse, Status: http.StatusBadRequest}
 // Answer decides about an HTTP request. A health check comes first, and then a denying status, https-only, referer, and
 // a redirect or another status. For a plain path in lower case that is served, it does not allocate.
 func (s *Set) Answer(q *Request) Answer {
+	if !s.CanAnswer() {
+		return Answer{}
+	}
 	clean := path.Clean(q.Path)
 	chain := appendMatches(make(Chain, 0, 8), s.answering, clean)
 	responder := chain.responder(clean)
@@ -90,6 +93,9 @@ func (s *Set) Answer(q *Request) Answer {
 	}
 	for _, p := range readings {
 		v.judge(s, p, q.streamOf(p))
+		if strings.HasSuffix(q.Path, "/") && responder == &emptyRule {
+			v.judge(s, p, path.Join(p, "index.html"))
+		}
 	}
 	switch {
 	case v.denying != nil:
@@ -166,14 +172,15 @@ type verdict struct {
 	checksSite                          bool
 }
 
-// judge applies the rules for one reading and its stream, which may be "", as they are written and folded.
-func (v *verdict) judge(s *Set, path, stream string) {
+// judge applies the rules for one reading, as it is written and folded. served is the stream or the index page that it
+// may stand for, or "".
+func (v *verdict) judge(s *Set, path, served string) {
 	folded := fold(path)
 	v.apply(s.answering, path, "")
 	v.apply(s.folded, folded, "")
-	if stream != "" && stream != path {
-		v.apply(s.answering, stream, path)
-		v.apply(s.folded, fold(stream), folded)
+	if served != "" && served != path {
+		v.apply(s.answering, served, path)
+		v.apply(s.folded, fold(served), folded)
 	}
 }
 

@@ -45,12 +45,13 @@ func TestAnswers(t *testing.T) {
 		}
 	}
 	deny := "/admin#status=403 /admin/open#status=off /*.key#status=403 /My%20Caf%C3%A9/s#status=403"
-	f(deny, "403", `/admin /admin/ /admin/x /ADMIN/x /%61dmin /%2561dmin /%25u0061dmin //admin /./admin /admin;a/x /;a/admin
+	f(deny, "403", `/admin /admin/ /admin/x /ADMIN/x /%61dmin /%2561dmin /%25u0061dmin //admin /./admin /admin;a/x
 		/admin%3Ba/x /admin%2Fx /admin%252Fx /admin%255Cx /a/%252e%252e/admin /;a%2Fb/admin /admin./x /admin%20/x
 		//host/admin /admin%3F /admin%23 /admin%2500 /a.KEY /a.key;b /a.key;/b /a.key/ /a.key::$DATA /admin/OPEN
-		/admin/open;a /admin/open/%252e%252e/x /my+cafe%CC%81/%C5%BF /admin.flv /Admin.FLV /admin.flv;a`)
+		/admin/open;a /admin/open/%252e%252e/x /my+cafe%CC%81/%C5%BF /admin.flv /Admin.FLV /admin.flv;a /;a/admin`)
 	f(deny, "served", "/ /administrator /a/admin /admin/open/X;a /a.keys /100%25.ts /a?/admin")
 	f(deny, "400", "/%"+strings.Repeat("25", maxReadings+1))
+	f("/a/index.html#status=403", "403", "/a/ /A/")
 	f("/a#status=403 /A#status=off", "403", "/a /A")
 
 	allow := "/#status=404 /*.{ts,%20m4s,flv}#status=off /Pub#status=off /up#status=ready /old#redirect=/new " +
