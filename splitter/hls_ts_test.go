@@ -131,8 +131,8 @@ var stragglerSegment = regexp.MustCompile(`EXTINF:0\.[12]0*,\n.*\n#EXT-X-DISCONT
 
 var periodTag = regexp.MustCompile(`<Period.*`)
 
-// A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not. The
-// MPD ends with it.
+// A playlist lists the last frames of a lost source, goes on if that returns, and ends at every edge if it does not.
+// The MPD ends with it.
 func TestEndOfALiveStream(t *testing.T) {
 	forStreamAndLadder(t, func(t *testing.T, c *simCluster) {
 		a, b := c.add("a"), c.add("b")
@@ -169,7 +169,8 @@ func TestEndOfALiveStream(t *testing.T) {
 		atA, atB := follow(32)
 		for _, e := range []*simEdge{a, b} {
 			mpd := e.file("manifest.mpd")
-			isEnded := strings.Contains(mpd, "mediaPresentationDuration") && !strings.Contains(mpd, "minimumUpdatePeriod")
+			isEnded := strings.Contains(mpd, "mediaPresentationDuration") &&
+				!strings.Contains(mpd, "minimumUpdatePeriod")
 			if !isEnded || !slices.Equal(periodTag.FindAllString(mpd, -1), periodTag.FindAllString(running, -1)) {
 				t.Errorf("%s ends\n%s\nwith\n%s", e.name, running, mpd)
 			}

@@ -27,7 +27,7 @@ func (s *statusValue) Set(value string) error {
 	case value == off, s.isReady, code == http.StatusOK, code == http.StatusNoContent, code >= 400 && code <= 599:
 		return nil
 	}
-	return errors.New("must be 200, 204, a status from 400 to 599, ready or off; to redirect, use redirect or https-only")
+	return errors.New("must be 200, 204, 400 to 599, ready or off; to redirect, use redirect or https-only")
 }
 
 func (s *statusValue) Values() []string { return s.text.values() }

@@ -105,7 +105,7 @@ func withoutHost(p string) string {
 	return "/" + rest
 }
 
-// fold returns the same text for paths that differ only in case, in their Unicode form, or as for S3 in a + for a space.
+// fold returns the same text for paths that differ only in case, in Unicode form, or as for S3 in a + for a space.
 func fold(p string) string {
 	if strings.ContainsFunc(p, func(r rune) bool { return r > '~' }) {
 		p = strings.ToUpper(norm.NFC.String(p)) // some letters, such as the long s, meet only in upper case

@@ -16,8 +16,8 @@ import (
 // SHOUTcast players append it to a URL, often followed by a file name that has no meaning.
 const MountSuffix = "/;"
 
-// PlaylistSuffix is the Suffix of NAME.m3u8. Every playlist at an HTTP origin has that form too, so the origin is always
-// asked, and waited for.
+// PlaylistSuffix is the Suffix of NAME.m3u8. Every playlist at an HTTP origin has that form too, so the origin is
+// always asked, and waited for.
 const PlaylistSuffix = ".m3u8"
 
 // A Route is one URL form that a protocol serves. Exactly one of Suffix, Prefix and Resolve is set.

@@ -25,7 +25,8 @@ func pasteErrors(text string) (all []ConfigLineError) {
 		case len(all) == maxPasteErrors:
 			return all
 		case markdownFence.MatchString(line):
-			all = append(all, ConfigLineError{Line: i + 1, Err: errors.New("a Markdown fence is not YAML; remove the line")})
+			err := errors.New("a Markdown fence is not YAML; remove the line")
+			all = append(all, ConfigLineError{Line: i + 1, Err: err})
 		case space != nil:
 			err := fmt.Errorf("a no-break space or similar character (%U) is not a space in YAML; replace it with one",
 				[]rune(space[1] + space[2])[0])

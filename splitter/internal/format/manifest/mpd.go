@@ -44,8 +44,9 @@ func (m *MPD) AppendMPD(b []byte) []byte {
 		} else {
 			b = fmt.Appendf(b, ` minimumUpdatePeriod="PT%.3gS"`, l.UpdateInterval.Seconds())
 		}
-		b = fmt.Appendf(b, ` timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.7gS" minBufferTime="PT%.3gS"`,
-			l.TimeShiftDepth.Seconds(), l.PresentationDelay.Round(time.Second/10).Seconds(), m.MinBufferTime.Seconds())
+		b = fmt.Appendf(b, ` timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.7gS"`,
+			l.TimeShiftDepth.Seconds(), l.PresentationDelay.Round(time.Second/10).Seconds())
+		b = fmt.Appendf(b, ` minBufferTime="PT%.3gS"`, m.MinBufferTime.Seconds())
 	} else {
 		b = fmt.Appendf(b, ` type="static" mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS"`,
 			m.Duration.Seconds(), m.MinBufferTime.Seconds())

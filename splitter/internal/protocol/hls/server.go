@@ -118,8 +118,8 @@ func Register(cfg Config) (record func(context.Context)) {
 	route.Suffix, route.Prefix, route.Hit = "", "/"+hls.Prefix, s.serveFast
 	route.ServePast = nil
 	cfg.Router.Handle(route)
-	cfg.Router.Handle(web.Route{Kind: proxy.RouteSegmented, Suffix: web.PlaylistSuffix, Serve: s.redirectShortURL,
-		ServePast: s.redirectShortURL})
+	short := s.redirectShortURL // its route comes last, because it matches the other playlists too
+	cfg.Router.Handle(web.Route{Kind: route.Kind, Suffix: web.PlaylistSuffix, Serve: short, ServePast: short})
 	return s.record
 }
 
