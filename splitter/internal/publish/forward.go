@@ -120,6 +120,10 @@ func (w *forwarder) open(ctx context.Context) error {
 	for w.isAtOtherEdge() && proxy.Sleep(waiting, pollInterval/2) {
 	}
 	if err := w.target.Open(ctx); err != nil {
+		if r := *proxy.Refused(err); r.Reason == proxy.Full {
+			r.Detail = "all origins are at their own limit, or at their option max"
+			return &r
+		}
 		return err
 	}
 	w.accepted.Store(time.Now())

@@ -1,9 +1,11 @@
 package push
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"maps"
 	"sync"
 	"time"
 
@@ -21,10 +23,10 @@ const (
 	busyTimeout = 15 * time.Second
 	// minIdleTimeout is the shortest pause of the media for which an origin may close a connection.
 	minIdleTimeout = 900 * time.Millisecond
-	// secondCloseTTL is how long after a close of unclear cause a second one is final. Later, it is final only if
-	// both connections have lasted equally long, within timeLimitMargin, as they do under an origin's time limit.
-	secondCloseTTL  = 10 * time.Minute
-	timeLimitMargin = time.Minute
+	// secondCloseTTL is how long after a close of unclear cause a second one is final.
+	secondCloseTTL = 10 * time.Minute
+	// restartTimeout is how long a restart or a broken link may take to close all connections.
+	restartTimeout = 2 * time.Second
 )
 
 var errEndedByOrigin = Rejection(proxy.Forbidden, "it has ended the broadcast")
@@ -37,7 +39,17 @@ type disconnect struct {
 	wasAccepted bool // the origin was past any check of the key
 	wasFlowing  bool // the origin was receiving media
 	isOrderly   bool // the origin has closed it; a reset may come from the network
+	others      otherConnections
 }
+
+// otherConnections says what has become of an origin's other connections when one was closed.
+type otherConnections uint8
+
+const (
+	noOthers otherConnections = iota
+	othersOpen
+	othersClosed // at least one, at the same time
+)
 
 func (c *originConn) describeEnd(err error) disconnect {
 	d := disconnect{origin: c.link.Origin, at: time.Now(), lasted: time.Since(c.began), isOrderly: errors.Is(err, io.EOF)}
@@ -48,10 +60,9 @@ func (c *originConn) describeEnd(err error) disconnect {
 	return d
 }
 
-// repeats reports whether d is the second close after first.
-func (d disconnect) repeats(first disconnect) bool {
-	isTimeLimit := (d.lasted-first.lasted).Abs() < timeLimitMargin && d.lasted > secondCloseTTL/2
-	return d.at.Sub(first.at) < secondCloseTTL || isTimeLimit
+// showsTimeLimit reports whether two connections have lasted equally long.
+func (d disconnect) showsTimeLimit(first disconnect) bool {
+	return first.origin != "" && (d.lasted-first.lasted).Abs() < 50*time.Millisecond+d.lasted/200
 }
 
 // mayBlock reports whether an origin may still reserve the stream's name for the connection of d.
@@ -76,15 +87,18 @@ func (t *OriginTarget) explainEnd(ctx context.Context, d disconnect, err error) 
 	if ctx.Err() != nil || errors.As(err, new(*proxy.Refusal)) {
 		return err
 	}
-	isAlone := t.Connections.noteClose(d.origin)
+	company := t.Connections.noteClose(d)
 	if !t.opensSessions(ctx, d.origin) {
 		return err
 	}
 	proxy.Sleep(ctx, hookDelay) // a restart has then closed the other connections too
+	d.others = company()
+	first := t.unexplained
+	isSecond := d.others != othersClosed && first.others != othersClosed && d.at.Sub(first.at) < secondCloseTTL
 	switch {
 	case !d.wasFlowing:
 		return err
-	case d.isOrderly && isAlone(), d.repeats(t.unexplained):
+	case d.isOrderly && d.others == othersOpen, isSecond, d.showsTimeLimit(first):
 		return errEndedByOrigin
 	}
 	t.unexplained = d
@@ -125,31 +139,33 @@ func (s *Connections) add(origin string, change int) {
 		s.byOrigin = map[string]*connectionCount{}
 	}
 	if s.byOrigin[origin] == nil {
+		maps.DeleteFunc(s.byOrigin, func(_ string, c *connectionCount) bool {
+			return c.open == 0 && time.Since(c.closedAt) > restartTimeout
+		})
 		s.byOrigin[origin] = &connectionCount{}
 	}
 	s.byOrigin[origin].open += change
-	if s.byOrigin[origin].open == 0 {
-		delete(s.byOrigin, origin)
-	}
 }
 
-// noteClose records that a connection, which is no longer counted, was closed from the other end. isAlone reports
-// whether the origin had other connections, and has closed none of them just before or since.
-func (s *Connections) noteClose(origin string) (isAlone func() bool) {
-	const restartTimeout = 2 * time.Second
+// noteClose records that a connection, which is no longer counted, was closed from the other end. The result describes
+// the origin's other connections from just before that until it is called.
+func (s *Connections) noteClose(d disconnect) func() otherConnections {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	count := s.byOrigin[origin]
-	if count == nil {
-		return func() bool { return false }
-	}
-	isFirst := time.Since(count.closedAt) > restartTimeout
+	count := cmp.Or(s.byOrigin[d.origin], &connectionCount{})
+	isFirst, hadOthers := time.Since(count.closedAt) > min(restartTimeout, d.lasted), count.open > 0
 	count.closed++
 	count.closedAt = time.Now()
 	closed := count.closed
-	return func() bool {
+	return func() otherConnections {
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		return isFirst && count.closed == closed && count.open > 0
+		switch {
+		case !isFirst, count.closed > closed:
+			return othersClosed
+		case hadOthers && count.open > 0:
+			return othersOpen
+		}
+		return noOthers
 	}
 }

@@ -56,7 +56,8 @@ func (t *OriginTarget) move(ctx context.Context, from, to string) {
 func (t *OriginTarget) awaitRecovery(ctx context.Context, hung disconnect) bool {
 	for time.Since(hung.at) < recoveryTimeout && proxy.Sleep(ctx, recoveryInterval) {
 		if !proxy.OriginsOf(t.Upstream).Gone(hung.origin) && t.opensSessions(ctx, hung.origin) {
-			return proxy.Sleep(ctx, recoveryInterval) // it first reads the backlog of the old connection
+			// It first reads the backlog of the old connection, or has to time that out.
+			return proxy.Sleep(ctx, max(recoveryInterval, busyTimeout-time.Since(hung.at)))
 		}
 	}
 	return false

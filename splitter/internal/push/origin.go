@@ -25,6 +25,10 @@ const (
 	// healthInterval is how often a push checks whether its origin counts as dead. Writes to one that hangs succeed
 	// until the socket buffers are full.
 	healthInterval = time.Second
+	// blockedTimeout is how long a stream waits for its origin to notice a broken connection, if there is another one.
+	blockedTimeout = 3 * time.Second
+	// stallTimeout is how long a stalled connection to the only origin is kept. The link may just be congested.
+	stallTimeout = 10 * time.Second
 )
 
 // Liveness is what the pings on a connection show.
@@ -195,7 +199,10 @@ func (t *OriginTarget) publishAnywhere(ctx context.Context, publish publishFunc,
 			return c, nil
 		}
 		err = fmt.Errorf("origin %s: %w", link.Origin, t.judgeRefusal(link.Origin, err))
-		if errors.Is(err, ErrRejected) {
+		isBlocked := proxy.Refused(err).Reason == proxy.AlreadyPublished && t.lost.mayBlock(link.Origin)
+		if isBlocked && t.Origin() == "" && time.Since(t.lost.at) > blockedTimeout {
+			t.hung = t.lost
+		} else if errors.Is(err, ErrRejected) {
 			return nil, err
 		}
 		if failure == nil || live.AnswerOf(err).Verdict >= live.AnswerOf(failure).Verdict {
@@ -335,14 +342,18 @@ func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, 
 	return next, err
 }
 
-// watchHealth returns errOriginGone once the stream is better off at another origin, or nil when ctx is done. An origin
+// watchHealth returns errOriginGone once the stream is better off on a new connection, or nil when ctx is done. An origin
 // that answers pings keeps its streams, even if it takes no new connections and so fails its health checks.
 func (t *OriginTarget) watchHealth(ctx context.Context, c *originConn) error {
-	origins := proxy.OriginsOf(t.Upstream)
+	origins, aliveAt := proxy.OriginsOf(t.Upstream), time.Now()
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, healthInterval) {
 		state := c.Liveness()
 		if state != Stalled {
-			c.link.ObserveMedia(time.Now())
+			aliveAt = time.Now()
+			c.link.ObserveMedia(aliveAt)
+		}
+		if time.Since(aliveAt) > stallTimeout && t.opensSessions(ctx, c.link.Origin) && c.Liveness() == Stalled {
+			return errOriginGone
 		}
 		mayBeGone := state == Unknown && time.Since(c.began) >= healthInterval
 		isGone := state == Stalled || mayBeGone && origins.Gone(c.link.Origin)

@@ -47,6 +47,7 @@ type originPool struct {
 	hooks    []string // of the stream /s: "+a" for a publish at a, "-a" for its end, and "!a" for a refusal
 	isPaused bool     // the encoders send nothing
 	areGone  bool     // all origins fail their health checks
+	isAlone  bool     // the balancer knows no alternative
 }
 
 func withPool(t *testing.T, name string, test func(p *originPool)) {
@@ -61,8 +62,8 @@ func withPool(t *testing.T, name string, test func(p *originPool)) {
 	})
 }
 
-func (*originPool) Others(string, ...string) bool { return true }
-func (p *originPool) Gone(string) bool            { return p.areGone }
+func (p *originPool) Others(string, ...string) bool { return !p.isAlone }
+func (p *originPool) Gone(string) bool              { return p.areGone }
 
 func (p *originPool) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	for _, name := range []string{"a", "b", "c"} {
@@ -89,6 +90,7 @@ type fakeSession struct {
 	origin *fakeOrigin
 	link   *proxy.Link
 	err    error // why the origin has closed it
+	isCut  bool  // the network drops its packets
 }
 
 func (s *fakeSession) hook(kind string) {
@@ -126,7 +128,7 @@ func (s *fakeSession) Liveness() Liveness {
 	switch {
 	case s.origin.refusesLate:
 		return Unknown
-	case s.origin.hangs:
+	case s.origin.hangs, s.isCut:
 		return Stalled
 	}
 	return Responsive
@@ -241,6 +243,10 @@ func TestOriginEndsABroadcastButAFailureDoesNot(t *testing.T) {
 	f("time limit", 0, "+a -a +a -a ended", event{h, drop}, event{h, drop})
 	f("revoked key", 0, "+a -a !a ended", event{h, func(a *fakeOrigin) { drop(a); a.refusal = io.EOF }})
 	f("restart", 1, "+a -a +a", event{h, restart})
+	f("two restarts", 1, "+a -a +a -a +a", event{h, restart}, event{12 * s, restart})
+	f("time limit of all streams", 1, "+a -a +a -a ended", event{h, restart}, event{h, restart})
+	f("twice at once", 0, "+a -a +a -a ended", event{h, drop}, event{1600 * time.Millisecond, drop})
+	f("name stays in use", 0, "+a -a !a !a !a +b", event{h, func(a *fakeOrigin) { reset(a); a.refusal = io.EOF }})
 	f("early restart", 0, "+a -a +a", event{s, restart})
 	f("one of several workers", 2, "+a -a +a", event{h, func(a *fakeOrigin) { drop(a); drop(a) }})
 	f("crash", 1, "+a -a +b", event{h, crash})
@@ -250,10 +256,19 @@ func TestOriginEndsABroadcastButAFailureDoesNot(t *testing.T) {
 		event{3 * s, func(a *fakeOrigin) { a.refusal = nil }})
 
 	withPool(t, "name in use for too long", func(p *originPool) {
+		p.byName["b"].isDead, p.byName["c"].isDead = true, true
 		ended := p.encode("/s")
 		p.after(h, func(a *fakeOrigin) { reset(a); a.refusal = io.EOF })
 		p.after(busyTimeout, func(*fakeOrigin) { p.hooks = nil })
 		p.want("!a ended", ended)
+	})
+	withPool(t, "black hole to the only origin", func(p *originPool) {
+		p.isAlone, p.byName["b"].isDead, p.byName["c"].isDead = true, true, true
+		ended := p.encode("/s")
+		p.after(h, func(a *fakeOrigin) { a.sessions[0].isCut = true })
+		p.want("+a", ended)
+		proxy.Sleep(p.t.Context(), stallTimeout)
+		p.want("+a -a +a", ended)
 	})
 	withPool(t, "idle timeout", func(p *originPool) {
 		p.encode("/other")
