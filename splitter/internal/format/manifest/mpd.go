@@ -18,7 +18,7 @@ import (
 // An MPD is a DASH manifest.
 type MPD struct {
 	Live               *Live         // nil for a static MPD
-	Duration           time.Duration // of a static MPD, or of a dynamic one that has ended
+	Duration           time.Duration // of a static MPD, or of a live one that has ended
 	MinBufferTime      time.Duration
 	MaxSegmentDuration time.Duration
 	Periods            []Period
@@ -36,20 +36,19 @@ type Live struct {
 func (m *MPD) AppendMPD(b []byte) []byte {
 	b = append(b, xml.Header+
 		`<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" profiles="urn:mpeg:dash:profile:isoff-live:2011"`...)
-	if l := m.Live; l != nil {
-		b = fmt.Appendf(b, ` type="dynamic" availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s"`,
-			appendDate(nil, l.PublishTime))
-		if m.Duration > 0 { // it stays dynamic, since its earlier segments are gone
-			b = fmt.Appendf(b, ` mediaPresentationDuration="PT%.3fS"`, m.Duration.Seconds())
-		} else {
-			b = fmt.Appendf(b, ` minimumUpdatePeriod="PT%.3gS"`, l.UpdateInterval.Seconds())
-		}
-		b = fmt.Appendf(b, ` timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.7gS"`,
-			l.TimeShiftDepth.Seconds(), l.PresentationDelay.Round(time.Second/10).Seconds())
-		b = fmt.Appendf(b, ` minBufferTime="PT%.3gS"`, m.MinBufferTime.Seconds())
+	if m.Live != nil && m.Duration == 0 {
+		l := m.Live
+		b = fmt.Appendf(b, ` type="dynamic" availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s"`+
+			` minimumUpdatePeriod="PT%.3gS" timeShiftBufferDepth="PT%.3fS" suggestedPresentationDelay="PT%.7gS"`+
+			` minBufferTime="PT%.3gS"`, appendDate(nil, l.PublishTime), l.UpdateInterval.Seconds(),
+			l.TimeShiftDepth.Seconds(), l.PresentationDelay.Round(time.Second/10).Seconds(), m.MinBufferTime.Seconds())
 	} else {
 		b = fmt.Appendf(b, ` type="static" mediaPresentationDuration="PT%.3fS" minBufferTime="PT%.3fS"`,
 			m.Duration.Seconds(), m.MinBufferTime.Seconds())
+	}
+	if m.Live != nil && m.Duration > 0 { // dash.js ends only if the type changes; the timeline stays
+		b = fmt.Appendf(b, ` availabilityStartTime="1970-01-01T00:00:00Z" publishTime="%s"`,
+			appendDate(nil, m.Live.PublishTime))
 	}
 	b = fmt.Appendf(b, ` maxSegmentDuration="PT%.3fS">`+"\n", m.MaxSegmentDuration.Seconds())
 	for _, p := range m.Periods {
