@@ -1,6 +1,7 @@
 package origin
 
 import (
+	"bytes"
 	"context"
 	"io"
 	"net/http"
@@ -28,9 +29,10 @@ func (hr *httpRouter) placeIcecastSource(req *http.Request, mirrors *pool, q *se
 	mount := strings.TrimPrefix(req.URL.Path, root)
 	ctx, cancel := context.WithTimeout(search.WithAttempts(req.Context(), nil), 2*hr.opts.Timeout)
 	defer cancel()
+	query := "mount=" + strings.ReplaceAll(url.QueryEscape(mount), "+", "%20")
 	lookup := &http.Request{
 		Method: http.MethodGet, Host: req.Host, Header: http.Header{"Authorization": req.Header["Authorization"]},
-		URL: &url.URL{Path: root + "/admin/listclients", RawQuery: "mount=" + url.PathEscape(mount)},
+		URL: &url.URL{Path: root + "/admin/listclients", RawQuery: query},
 	}
 	a, err := hr.route(lookup.WithContext(ctx), httpclient.NewRetryableBody(nil), req.URL.Path)
 	if err != nil {
@@ -41,9 +43,20 @@ func (hr *httpRouter) placeIcecastSource(req *http.Request, mirrors *pool, q *se
 	case search.Served:
 		q.origin = a.o.name
 	case search.Lacks: // two encoders that come at once must meet too
-		q.stickyKey, isNew = mount, true
+		q.stickyKey, q.ignoresLoad, isNew = mount, true, true
 	}
 	return isNew
+}
+
+// isAtSourceLimit reports whether res refuses a new mount for lack of room, and not because another encoder has just
+// taken it.
+func isAtSourceLimit(res *http.Response) bool {
+	body, ok := res.Body.(*httpclient.Body)
+	if !ok || search.OfHTTP(res).Verdict != search.Full {
+		return false
+	}
+	text, _ := body.Peek(1<<10, time.Second) // the viewer's read repeats an error
+	return !bytes.Contains(text, []byte("in use"))
 }
 
 // rootOf returns the path at the edge that the origins of p take for their root, without the final slash.

@@ -2,6 +2,7 @@ package origin
 
 import (
 	"cmp"
+	"math"
 	"net"
 	"slices"
 	"strings"
@@ -58,6 +59,7 @@ type selectionCriteria struct {
 	protocol     protocol
 	path         string          // in canonical form
 	stickyKey    string          // requests with equal keys go to the same origin; empty for none
+	ignoresLoad  bool            // stickyKey has no load bound, so that all edges agree
 	origin       string          // name or host:port of the required origin; empty for any
 	avoid        []string        // names to exclude; ignored if origin is set
 	prefer       string          // name of an origin to put first if it is usable
@@ -186,6 +188,8 @@ func compareRank(x, y originCandidate) int {
 // sort orders candidates by the balancing strategy, best first. t.mu must be held.
 func (t *originTable) sort(p *pool, q selectionCriteria, cs []originCandidate, isSample bool) {
 	switch {
+	case q.ignoresLoad:
+		rendezvousAbove(cs, q.stickyKey, math.MaxInt32)
 	case q.stickyKey != "" && q.isPublisher():
 		rendezvousAbove(cs, q.stickyKey, publisherLoadFloor)
 	case q.stickyKey != "":
