@@ -12,11 +12,14 @@ import (
 
 	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
+	"weir/proxy/renumber"
 )
 
 // decodableOnlyTTL is how long the cache omits br and zstd from Accept-Encoding for a URL, after the origin sent a
@@ -104,6 +107,10 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	t.playlist = media.Parse(t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
 	if t.playlist == nil {
 		return
+	}
+	follower, ok := proxy.OriginsOf(t.c.env.Upstream).(renumber.Follower)
+	if ok && t.playlist.Live() && t.c.env.Neighbors.Edges != nil && sharing.IsFromEdge(t.res.Header) {
+		follower.FollowPlaylist(t.request.httpRequest(t.ctx), t.res, text)
 	}
 	t.playlist.SetLastModified(m.Header, t.responseTime)
 	t.playlist.SetETag(m.Header, text)

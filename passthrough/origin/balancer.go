@@ -82,6 +82,7 @@ var (
 	_ proxy.Upstream        = (*Balancer)(nil)
 	_ proxy.Origins         = (*Balancer)(nil)
 	_ uplink.Owner          = (*Balancer)(nil)
+	_ renumber.Follower     = (*Balancer)(nil)
 	_ proxy.Part            = (*Balancer)(nil)
 	_ proxy.LivenessChecker = (*Balancer)(nil)
 )
@@ -204,6 +205,14 @@ func (b *Balancer) Uplink() *uplink.Scheduler { return b.uplink }
 
 // PlaylistOffsets returns the offsets of the playlists that have moved between origins. It is internal to Weir.
 func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.Offsets }
+
+// FollowPlaylist implements [renumber.Follower]. It is internal to Weir.
+func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []byte) {
+	streams, path := b.router.streams, req.URL.Path
+	if mirrors, _ := b.table.mirrorPool(selectionCriteria{path: path}); mirrors != nil && b.table.hasRTMP() {
+		streams.NewRequest(req, consistency.Scope{Pool: mirrors.id, Key: streams.StreamKey(path)}).Follow(res, text)
+	}
+}
 
 // Ping implements [proxy.LivenessChecker].
 func (b *Balancer) Ping() {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 	"weir/proxy/renumber"
@@ -138,4 +139,44 @@ func TestPlaylistContinuesAfterAMove(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The origin dies together with the process that has fetched the playlist, or it hangs.
+func TestPlaylistContinuesAfterASecondFault(t *testing.T) {
+	f := func(name string, fault func(p *ingestPair, old *Balancer) *Balancer) {
+		p := newIngestPair(t)
+		b := p.edge()
+		for i := range 100 {
+			p.write(0, i == 0)
+		}
+		p.reload(b)
+		b = fault(p, b)
+		p.now = p.now.Add(7 * time.Second)
+		p.write(1, true)
+		if got := fmt.Sprint(p.reload(b)); got != "[b0/1]" {
+			t.Errorf("%s: the new segments are %s", name, got)
+		}
+	}
+	f("upgrade", func(p *ingestPair, old *Balancer) *Balancer {
+		b := p.edge()
+		p.origins[0].kill()
+		b.PlaylistOffsets().Restore(old.PlaylistOffsets().Snapshot())
+		return b
+	})
+	f("owner", func(p *ingestPair, owner *Balancer) *Balancer {
+		const url = "/hls/s.m3u8?hls_ctx=x"
+		b := p.edge()
+		code, text := fetchText(t, owner, "GET", url)
+		res := &http.Response{StatusCode: code, Header: http.Header{}}
+		b.FollowPlaylist(newRequest(t, "GET", url, nil), res, []byte(text))
+		p.origins[0].kill()
+		p.reload(b)
+		return b
+	})
+	f("hang", func(p *ingestPair, b *Balancer) *Balancer {
+		p.origins[0].hook = func(_ http.ResponseWriter, r *http.Request) bool { <-r.Context().Done(); return true }
+		b.table.all()[0].headerLatency = httpclient.Latency{}
+		p.reload(b)
+		return b
+	})
 }

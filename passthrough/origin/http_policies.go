@@ -3,6 +3,7 @@ package origin
 import (
 	"errors"
 	"math"
+	"slices"
 	"time"
 
 	"weir/passthrough/internal/httpclient"
@@ -147,7 +148,7 @@ func (rr *retryableRequest) pollDueSegment(yield func(search.Round) bool) {
 func (rr *retryableRequest) outwait(yield func(search.Round) bool) {
 	for rr.pool != nil && rr.race.HasPending() {
 		best := rr.race.Best()
-		if best.Verdict == search.Outdated || best.Status != 0 && len(rr.awaited()) == 0 {
+		if best.Verdict == search.Outdated || best.Status != 0 && len(rr.awaited()) == 0 || rr.mayHaveLeft(best) {
 			rr.race.Abandon()
 			return
 		}
@@ -159,6 +160,19 @@ func (rr *retryableRequest) outwait(yield func(search.Round) bool) {
 			return
 		}
 	}
+}
+
+// mayHaveLeft reports whether the slow origins are not worth waiting for, because the stream's encoder has left them or
+// is about to. The viewer's next reload then asks the others again.
+func (rr *retryableRequest) mayHaveLeft(best search.Result[httpAttempt]) bool {
+	const patience = 1500 * time.Millisecond
+	switch {
+	case len(rr.race.Lacking()) == 0, time.Since(rr.start) < patience:
+		return false
+	case rr.stream.IsManifest():
+		return rr.bridge(best.Value) != nil
+	}
+	return slices.Contains(rr.race.Lacking(), rr.stream.MovedTo())
 }
 
 // recovered returns a usable origin that has not been asked, or that was down when it was, or else nil.

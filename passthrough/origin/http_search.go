@@ -132,7 +132,11 @@ func (rr *retryableRequest) bridge(best httpAttempt) *http.Response {
 	if !isMissing || rr.req.Method != http.MethodGet {
 		return nil
 	}
-	res := rr.stream.Bridge()
+	var lacking []string
+	if rr.race != nil {
+		lacking = rr.race.Lacking()
+	}
+	res := rr.stream.Bridge(lacking)
 	if res != nil {
 		res.Request = rr.req
 	}
@@ -153,7 +157,7 @@ func (rr *retryableRequest) remember(a httpAttempt, pool *pool) {
 	if segment := response.LastSegment(rr.req.URL); segment != "" {
 		rr.search.Lists(segment)
 	}
-	if rr.isNewMount && search.OfHTTP(a.res).Verdict == search.Full {
+	if rr.isNewMount && isAtSourceLimit(a.res) {
 		hr.recorder.markFull(a.o, sourceLimitTTL)
 	}
 	if rr.isSearchable && isProgressive(rr.search.Resource, a.res) {

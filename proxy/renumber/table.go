@@ -3,13 +3,16 @@ package renumber
 import (
 	"cmp"
 	"maps"
+	"net/http"
 	"sync"
 	"time"
+
+	lru "github.com/hashicorp/golang-lru/v2"
 )
 
 const (
-	// maxOffsets limits a Table, at about 200 bytes for an entry.
-	maxOffsets = 2048
+	// These limit a Table, at about 200 bytes for an entry.
+	maxOffsets, maxTails = 2048, 4096
 	// TTL is how long an offset outlasts its last renewal. A use after half of that time renews it.
 	TTL = 10 * time.Minute
 )
@@ -17,10 +20,26 @@ const (
 // Offsets holds offsets by a hash of their playlist's name.
 type Offsets = map[uint64]Offset
 
+// A Tail is the end of the version of a playlist that was last served, to any client. Its JSON form is shared with
+// other releases.
+type Tail struct {
+	Origin  string
+	Last    Numbers       // of its last segment
+	Since   time.Time     // when it gained that
+	Longest time.Duration // segment
+	UsedAt  time.Time
+}
+
+// A Follower is told of the live playlists that a cache stores, since it does not see those from other edges.
+type Follower interface {
+	FollowPlaylist(req *http.Request, res *http.Response, text []byte)
+}
+
 // A Table is one edge's copy of the offsets. It is safe for concurrent use.
 type Table struct {
-	Edge    string        // the name of this edge; set before use
-	Changed chan struct{} // signals that this edge has set or renewed an offset; capacity 1
+	Edge    string                   // the name of this edge; set before use
+	Changed chan struct{}            // signals that this edge has set or renewed an offset; capacity 1
+	Tails   *lru.Cache[uint64, Tail] // of all playlists, by the same hash
 
 	mu         sync.Mutex
 	offsets    Offsets
@@ -29,7 +48,8 @@ type Table struct {
 
 // NewTable returns an empty table.
 func NewTable() *Table {
-	return &Table{Changed: make(chan struct{}, 1), offsets: Offsets{}, bySegments: map[uint64]uint64{}}
+	tails, _ := lru.New[uint64, Tail](maxTails) // fails only for a size below 1
+	return &Table{Tails: tails, Changed: make(chan struct{}, 1), offsets: Offsets{}, bySegments: map[uint64]uint64{}}
 }
 
 // Get returns the offset of a playlist, or the zero value.
@@ -97,6 +117,29 @@ func (t *Table) All() Offsets {
 	defer t.mu.Unlock()
 	t.dropExpired()
 	return maps.Clone(t.offsets)
+}
+
+// A Snapshot is the content of a Table, for the new process of an upgrade.
+type Snapshot struct {
+	Offsets Offsets
+	Tails   map[uint64]Tail
+}
+
+// Snapshot returns a copy of the table's content.
+func (t *Table) Snapshot() Snapshot {
+	s := Snapshot{t.All(), map[uint64]Tail{}}
+	for _, id := range t.Tails.Keys() {
+		s.Tails[id], _ = t.Tails.Peek(id)
+	}
+	return s
+}
+
+// Restore adds the content of another process's table.
+func (t *Table) Restore(s Snapshot) {
+	t.Merge(s.Offsets)
+	for id, tail := range s.Tails {
+		t.Tails.Add(id, tail)
+	}
 }
 
 // CountAt returns how many playlists of an origin are renumbered.

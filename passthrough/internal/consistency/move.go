@@ -1,8 +1,10 @@
 package consistency
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
+	"net/http"
 	"slices"
 	"time"
 
@@ -37,26 +39,35 @@ const (
 	leftBehind                   // the stream has moved on since it was written
 )
 
-// A tail is the end of the version of a playlist that was last served, to any client.
-type tail struct {
-	origin  string
-	last    renumber.Numbers // of its last segment
-	since   time.Time        // when it gained that
-	longest time.Duration    // segment
-	usedAt  time.Time
-}
+// A tail is a renumber.Tail with the methods that decide about a move.
+type tail renumber.Tail
+
+// unknownOrigin stands for the origin of a playlist that another edge has fetched.
+const unknownOrigin = "another edge"
 
 // isOverdue reports whether the playlist should have had another segment by now.
 func (e tail) isOverdue(now time.Time) bool {
-	return e.origin != "" && now.Sub(e.since) > e.longest+dateMargin
+	return e.Origin != "" && now.Sub(e.Since) > e.Longest+dateMargin
 }
 
 // tail returns the zero value if the playlist has no viewers.
 func (r *Request) tail() tail {
-	if e, _ := r.tracker.tails.Get(r.sharedID); r.tracker.Now().Sub(e.usedAt) < tailTTL {
-		return e
+	if e, _ := r.tracker.Offsets.Tails.Get(r.sharedID); r.tracker.Now().Sub(e.UsedAt) < tailTTL {
+		return tail(e)
 	}
 	return tail{}
+}
+
+// Follow records a playlist that viewers get, unless this edge has fetched it itself. This edge can then continue it if
+// the other one fails during a move.
+func (r *Request) Follow(response *http.Response, text []byte) {
+	res, e := Response{response, cmp.Or(r.MovedTo(), unknownOrigin), parse(text)}, r.tail()
+	isNew := e.Origin == "" || res.Manifest.position.Next > e.Last.Sequence+1
+	if isNew && res.isCompared() && !r.IsOutdated(res) {
+		age, _ := cachecontrol.FileAge(res.Header)
+		res.Manifest.changedAt = r.tracker.Now().Add(-age)
+		r.Serve(res, false)
+	}
 }
 
 // sharedHash returns an ID of a name that is the same at all edges.
@@ -81,8 +92,8 @@ func (r *Request) MovedTo() string {
 // segments, the next origin has the stream well before that counts as a stall.
 func (r *Request) mayHaveMoved(res Response) bool {
 	e, now := r.tail(), r.tracker.Now()
-	isUnchanged := res.Manifest == nil || res.Manifest.position.Next == e.last.Sequence+1
-	isRecent := now.Sub(e.since) < 2*manifest.StallTime(e.longest)
+	isUnchanged := res.Manifest == nil || res.Manifest.position.Next == e.Last.Sequence+1
+	isRecent := now.Sub(e.Since) < 2*manifest.StallTime(e.Longest)
 	return isUnchanged && isRecent && e.isOverdue(now) && r.tracker.cfg.HasEncoders()
 }
 
@@ -99,24 +110,28 @@ func (r *Request) recordTail(res Response) {
 	default:
 		e.advance(res.Origin, m)
 	}
-	e.usedAt = t.Now()
-	t.tails.Add(r.sharedID, e)
+	e.UsedAt = t.Now()
+	t.Offsets.Tails.Add(r.sharedID, renumber.Tail(e))
 }
 
 func (e *tail) advance(origin string, m *Manifest) {
-	h, counted := m.hls, e.last.Discontinuity
-	e.longest = 0
+	h, counted := m.hls, e.Last.Discontinuity
+	e.Longest = 0
 	for i, s := range h.Segments {
-		e.longest = max(e.longest, s.Length)
-		if s.Break && h.Sequence+uint64(i) > e.last.Sequence {
+		e.Longest = max(e.Longest, s.Length)
+		if s.Break && h.Sequence+uint64(i) > e.Last.Sequence {
 			counted++
 		}
 	}
-	e.last = renumber.NumbersOf(h, len(h.Segments)-1)
-	if origin == e.origin { // players count the discontinuities that an origin forgets
-		e.last.Discontinuity = max(e.last.Discontinuity, counted)
+	if e.Origin == "" || h.Next() != e.Last.Sequence+1 {
+		e.Since = m.changedAt
 	}
-	e.origin, e.since = origin, m.changedAt
+	isSame := origin == e.Origin || e.Origin == unknownOrigin
+	e.Last = renumber.NumbersOf(h, len(h.Segments)-1)
+	if isSame { // players count the discontinuities that an origin forgets
+		e.Last.Discontinuity = max(e.Last.Discontinuity, counted)
+	}
+	e.Origin = origin
 }
 
 // followMove returns the manifest of res, renumbered if the stream has moved to its origin.
@@ -125,19 +140,19 @@ func (r *Request) followMove(res Response) *Manifest {
 	m.changedAt = r.dateOf(res)
 	offset := t.Offsets.Get(r.sharedID)
 	applies := offset.Origin == res.Origin && offset.Next(m.hls) > 0
-	wasRenumbered := old.origin != "" && old.origin == offset.Origin
-	isAhead := offset.To.Sequence > old.last.Sequence || wasRenumbered && offset.Next(m.hls) > old.last.Sequence
+	wasRenumbered := old.Origin != "" && old.Origin == offset.Origin
+	isAhead := offset.To.Sequence > old.Last.Sequence || wasRenumbered && offset.Next(m.hls) > old.Last.Sequence
 	start, hasStarted := m.startAfter(old, wasRenumbered)
-	mayHaveMoved := wasRenumbered || res.Origin != old.origin && (applies || start.Sequence <= old.last.Sequence)
+	mayHaveMoved := wasRenumbered || res.Origin != old.Origin && (applies || start.Sequence <= old.Last.Sequence)
 	switch {
 	case applies && isAhead:
 	case hasStarted && mayHaveMoved:
-		if !old.isOverdue(t.Now()) && !t.cfg.IsDown(old.origin) {
+		if !old.isOverdue(t.Now()) && !t.cfg.IsDown(old.Origin) {
 			m.continuity = mayFollow
 			return m
 		}
 		next := renumber.Numbers{
-			Sequence: max(old.last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.last.Discontinuity + 1,
+			Sequence: max(old.Last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.Last.Discontinuity + 1,
 		}
 		offset = renumber.Offset{Origin: res.Origin, From: start, To: next}
 		offset.Segments = r.sharedHash(search.Family(res.LastSegment(r.url)))
@@ -185,11 +200,11 @@ func (r *Request) dateOf(res Response) time.Time {
 // starts with its last segment.
 func (m *Manifest) startAfter(old tail, isForced bool) (first renumber.Numbers, ok bool) {
 	h := m.hls
-	if old.origin == "" || h.Ended || !m.changedAt.After(old.since) {
+	if old.Origin == "" || h.Ended || !m.changedAt.After(old.Since) {
 		return first, false
 	}
 	i, age := lastStart(h)
-	if !m.changedAt.Add(-age).Before(old.since.Add(-old.longest/2 - dateMargin)) {
+	if !m.changedAt.Add(-age).Before(old.Since.Add(-old.Longest/2 - dateMargin)) {
 		return renumber.NumbersOf(h, i), true
 	}
 	return renumber.NumbersOf(h, len(h.Segments)-1), isForced && old.isOverdue(m.changedAt)

@@ -120,15 +120,16 @@ func (r *Request) serveCached(res Response) bool {
 }
 
 // Bridge returns the playlist that the client has last seen, or nil, in place of a 404 or an error. That is while its
-// origin has just died, and the encoder's next origin has yet to finish a segment. ffmpeg gives up after a failed
-// reload. r may be nil.
-func (r *Request) Bridge() *http.Response {
+// origin is dead or hangs, and the encoder's next origin has yet to finish a segment. ffmpeg gives up after a failed
+// reload. lacking are the origins that have denied having the playlist. r may be nil.
+func (r *Request) Bridge(lacking []string) *http.Response {
 	if !r.IsManifest() || r.hasDirectives {
 		return nil
 	}
 	t := r.tracker
 	l, _ := t.lastPlaylists.Get(r.cachedID(r.seenAt))
-	if l.header == nil || t.Now().Sub(r.seen.Since) > manifest.StallTime(r.target)+moveTimeout || !t.cfg.IsDown(l.origin) {
+	isRecent := t.Now().Sub(r.seen.Since) <= manifest.StallTime(r.target)+moveTimeout
+	if l.header == nil || !isRecent || slices.Contains(lacking, l.origin) {
 		return nil
 	}
 	name, query, _ := strings.Cut(l.last, "?")
@@ -139,7 +140,6 @@ func (r *Request) Bridge() *http.Response {
 	res := Response{Response: &http.Response{Header: l.header.Clone(), Body: http.NoBody, ProtoMajor: 1, ProtoMinor: 1}}
 	res.Header.Del("Date")
 	res.replaceBody(l.text)
-	t.Withheld.Add(1)
 	return res.Response
 }
 

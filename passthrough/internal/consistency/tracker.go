@@ -58,8 +58,7 @@ type Tracker struct {
 	placements    *lru.Cache[uint64, placement]         // by Request.placeID
 	lastPlaylists *lru.Cache[uint64, cachedPlaylist]    // limited by maxCachedPlaylists
 	heads         *lru.Cache[uint64, head]              // by manifest and origin
-	tails         *lru.Cache[uint64, tail]              // by Request.sharedID
-	dates         *lru.Cache[uint64, manifest.Progress] // by that and origin
+	dates         *lru.Cache[uint64, manifest.Progress] // by Request.sharedID and origin
 	sessions      *lru.Cache[uint64, session]           // limited by maxSessions
 
 	playlists *lru.Cache[uint64, struct{}] // paths recognized as playlists by their content
@@ -83,7 +82,6 @@ func NewTracker(cfg Config) *Tracker {
 	m.lastPlaylists, _ = lru.New[uint64, cachedPlaylist](maxCachedPlaylists)
 	m.heads, _ = lru.New[uint64, head](maxStreamEntries)
 	m.dates, _ = lru.New[uint64, manifest.Progress](maxStreamEntries)
-	m.tails, _ = lru.New[uint64, tail](maxStreamEntries)
 	m.sessions, _ = lru.New[uint64, session](maxSessions)
 	m.playlists, _ = lru.New[uint64, struct{}](maxStreamEntries)
 	return m

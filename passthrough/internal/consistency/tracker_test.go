@@ -96,7 +96,9 @@ func TestStreamTablesAreBounded(t *testing.T) {
 		m.Sniff(fmt.Sprint("/file", i), res)
 		io.Copy(io.Discard, res.Body) //nolint:errcheck // reads from memory
 	}
-	got := [...]int{m.viewings.Len(), m.placements.Len(), m.heads.Len(), m.playlists.Len(), m.tails.Len(), m.dates.Len()}
+	got := [...]int{
+		m.viewings.Len(), m.placements.Len(), m.heads.Len(), m.playlists.Len(), m.Offsets.Tails.Len(), m.dates.Len(),
+	}
 	const streams = maxStreamEntries
 	if want := [...]int{maxPlacements, maxPlacements, streams, streams, streams, streams}; got != want {
 		t.Errorf("the tables have %d entries, want %d", got, want)

@@ -45,7 +45,7 @@ type upgradeHandoffState struct {
 
 	Roster       roster.Snapshot `json:",omitzero"`
 	SharedDrains drainSet
-	Playlists    renumber.Offsets
+	Playlists    renumber.Snapshot
 	Edges        edgeSet // see unseenEdges
 }
 
@@ -55,7 +55,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 		Streams: handoff, Orders: n.admission.AdminState(), Older: n.older.running(), IsFrozen: true,
 		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
 		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(), StateFile: n.store.Path(),
-		SharedDrains: n.reloader.origins.SharedDrains(), Playlists: n.reloader.origins.PlaylistOffsets().All(),
+		SharedDrains: n.reloader.origins.SharedDrains(), Playlists: n.reloader.origins.PlaylistOffsets().Snapshot(),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -92,7 +92,7 @@ func (n *Node) restoreState() error {
 	n.replaceBans(n.handed.Orders.Bans)
 	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
 	n.reloader.origins.UpdateSharedDrains(n.handed.SharedDrains)
-	n.reloader.origins.PlaylistOffsets().Merge(n.handed.Playlists)
+	n.reloader.origins.PlaylistOffsets().Restore(n.handed.Playlists)
 	if n.roster != nil {
 		n.roster.Restore(n.handed.Roster)
 		n.handed.Roster = roster.Snapshot{} // frees its memory
