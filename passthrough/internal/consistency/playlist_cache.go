@@ -57,7 +57,8 @@ func (r *Request) cacheManifest(res Response) {
 	if !newest.Supersedes(m.position, false, now) {
 		kept := *m
 		kept.hls = nil
-		t.lastPlaylists.Add(r.cachedID(res.Origin), cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID, header})
+		entry := cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID, header}
+		t.lastPlaylists.Add(r.cachedID(res.Origin), entry)
 	}
 }
 

@@ -52,7 +52,8 @@ const (
 )
 
 func (c *originConn) describeEnd(err error) disconnect {
-	d := disconnect{origin: c.link.Origin, at: time.Now(), lasted: time.Since(c.began), isOrderly: errors.Is(err, io.EOF)}
+	d := disconnect{origin: c.link.Origin, at: time.Now(), lasted: time.Since(c.began)}
+	d.isOrderly = errors.Is(err, io.EOF)
 	state := c.Liveness()
 	d.wasAccepted = state != Unknown || d.lasted >= refusalTimeout
 	wasIdle := time.Since(c.lastWrite) > minIdleTimeout || time.Since(c.resumed) < hookDelay
@@ -87,12 +88,12 @@ func (t *OriginTarget) explainEnd(ctx context.Context, d disconnect, err error) 
 	if ctx.Err() != nil || errors.As(err, new(*proxy.Refusal)) {
 		return err
 	}
-	company := t.Connections.noteClose(d)
+	othersNow := t.Connections.noteClose(d)
 	if !t.opensSessions(ctx, d.origin) {
 		return err
 	}
 	proxy.Sleep(ctx, hookDelay) // a restart has then closed the other connections too
-	d.others = company()
+	d.others = othersNow()
 	first := t.unexplained
 	isSecond := d.others != othersClosed && first.others != othersClosed && d.at.Sub(first.at) < secondCloseTTL
 	switch {

@@ -342,8 +342,8 @@ func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, 
 	return next, err
 }
 
-// watchHealth returns errOriginGone once the stream is better off on a new connection, or nil when ctx is done. An origin
-// that answers pings keeps its streams, even if it takes no new connections and so fails its health checks.
+// watchHealth returns errOriginGone once the stream is better off on a new connection, or nil when ctx is done. An
+// origin that answers pings keeps its streams, even if it takes no new connections and so fails its health checks.
 func (t *OriginTarget) watchHealth(ctx context.Context, c *originConn) error {
 	origins, aliveAt := proxy.OriginsOf(t.Upstream), time.Now()
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, healthInterval) {

@@ -66,8 +66,9 @@ func TestIcecastMountsAtTwoOrigins(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	login := "source:" + url.PathEscape(harness.IcecastPassword) + "@"
 	encode := func(to string) *proxytest.Process {
-		return proxytest.Start(t, exec.Command("ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "sine", "-b:a", "320k",
-			"-content_type", "audio/mpeg", "-f", "mp3", "-password", harness.IcecastPassword, "icecast://"+to))
+		return proxytest.Start(t, exec.Command("ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "sine",
+			"-b:a", "320k", "-content_type", "audio/mpeg", "-f", "mp3", "-password", harness.IcecastPassword,
+			"icecast://"+to))
 	}
 	await := func(url, text string) {
 		t.Helper()
