@@ -92,9 +92,10 @@ func (s *Set) Answer(q *Request) Answer {
 		v.overridden = slices.Clone(chain) // so that other requests keep theirs on the stack
 	}
 	for _, p := range readings {
-		v.judge(s, p, q.streamOf(p))
+		v.judge(s, p, "")
+		v.judgeStream(s, p, q.streamOf(p))
 		if strings.HasSuffix(q.Path, "/") && responder == &emptyRule {
-			v.judge(s, p, path.Join(p, "index.html"))
+			v.judge(s, path.Join(p, "index.html"), p)
 		}
 	}
 	switch {
@@ -124,6 +125,7 @@ func (s *Set) Denial(path string) Answer {
 	var v verdict
 	for _, p := range readings {
 		v.judge(s, p, "")
+		v.judgeStream(s, p, p)
 	}
 	if v.denying == nil {
 		return Answer{}
@@ -136,7 +138,7 @@ func (r *Rule) denial() Answer { return Answer{Action: Refuse, Rule: r, Status: 
 // streamOf returns the stream of which a path may be an output, or "".
 func (q *Request) streamOf(path string) string {
 	if q.Resolver == nil {
-		return ""
+		return StreamOf(path)
 	}
 	stream := q.Resolver.Resolve(http.MethodGet, path).Stream
 	if lower := strings.ToLower(path); stream == "" && lower != path {
@@ -172,15 +174,32 @@ type verdict struct {
 	checksSite                          bool
 }
 
-// judge applies the rules for one reading, as it is written and folded. served is the stream or the index page that it
-// may stand for, or "".
-func (v *verdict) judge(s *Set, path, served string) {
-	folded := fold(path)
-	v.apply(s.answering, path, "")
-	v.apply(s.folded, folded, "")
-	if served != "" && served != path {
-		v.apply(s.answering, served, path)
-		v.apply(s.folded, fold(served), folded)
+// judge applies the rules for a path, as it is written and folded. judged is the reading that may stand for it, or ""
+// if the path is a reading itself.
+func (v *verdict) judge(s *Set, path, judged string) {
+	if path != judged {
+		v.apply(s.answering, path, judged)
+		v.apply(s.folded, fold(path), fold(judged))
+	}
+}
+
+// judgeStream applies the rules for the stream that a reading may stand for, if any. SRS ignores white space and any
+// extension in the name of a stream.
+func (v *verdict) judgeStream(s *Set, reading, stream string) {
+	if stream == "" {
+		return
+	}
+	if strings.ContainsAny(stream, " \t\r\n") {
+		v.judgeStream(s, reading, path.Clean(spaceRemover.Replace(stream)))
+	}
+	v.judge(s, stream, reading)
+	for range maxExtensions {
+		ext := path.Ext(stream)
+		if ext == "" {
+			return
+		}
+		stream = path.Clean(strings.TrimSuffix(stream, ext))
+		v.judge(s, stream, reading)
 	}
 }
 

@@ -81,6 +81,29 @@ func TestAnswers(t *testing.T) {
 	f("/a#referer=example.com /a/b#referer=off", "served", "/a/b/1.ts")
 }
 
+func TestOtherNamesOfAStream(t *testing.T) {
+	s := setOf(t, "/#status=404 /*.ts#status=off /live#status=off /live/a#status=403 /b%20c.d#status=off")
+	for path, want := range map[string]int{
+		"/live/a.flv": 403, "/live/a.x.flv": 403, "/live/ a": 403, "/li ve/a": 404, "/live/ /a .f lv": 403,
+		"/live/ab.flv": 0, "/live/b.a": 0, "/b c.d": 0,
+	} {
+		if got := s.Denial(path).Status; got != want {
+			t.Errorf("%s: %d, want %d", path, got, want)
+		}
+	}
+	f := func(r proxy.Resolver, want int, paths ...string) {
+		t.Helper()
+		for _, path := range paths {
+			if got := s.Answer(&Request{Path: path, Resolver: r}).Status; got != want {
+				t.Errorf("%s: %d, want %d", path, got, want)
+			}
+		}
+	}
+	f(flvResolver{}, 403, "/live/a.flv.flv", "/live/ a.flv")
+	f(nil, 403, "/live/a.flv", "/live/a.M3U8", "/live/ a.x.ts")
+	f(nil, 0, "/live/a.html", "/tv/a b.1.ts", "/live/.ts")
+}
+
 func TestReferer(t *testing.T) {
 	s := setOf(t, "/#referer=Example.com,referer=*.example.net,referer=none")
 	for referer, want := range map[string]Action{

@@ -16,6 +16,22 @@ import (
 // maxReadings bounds the work for one path. A path with more readings is refused.
 const maxReadings = 32
 
+// maxExtensions bounds the extensions that are removed from a stream's name. Each server of a chain may remove one.
+const maxExtensions = 4
+
+// StreamOf returns NAME for a path such as NAME.flv, which is an output of that stream here and at many origins, and
+// otherwise "". It stands in for a proxy.Resolver where there is no splitter.
+func StreamOf(p string) string {
+	ext := path.Ext(p)
+	stream := strings.TrimSuffix(p, ext)
+	if !slices.Contains(outputExtensions, strings.ToLower(ext)) || strings.HasSuffix(stream, "/") {
+		return ""
+	}
+	return stream
+}
+
+var outputExtensions = []string{".m3u8", ".flv", ".ts", ".m3u", ".aac", ".mp3", ".opus"}
+
 // rewrites are what some servers do to a decoded path. A chain of servers may do several, in any order.
 var rewrites = []func(string) string{
 	decode,
@@ -62,8 +78,9 @@ func isPlain(p string) bool {
 }
 
 var (
-	slashKeeper = strings.NewReplacer("%2F", "%252F", "%2f", "%252f")
-	escape      = regexp.MustCompile(`%([uU]00)?[[:xdigit:]]{2}`) // IIS has the longer form
+	spaceRemover = strings.NewReplacer(" ", "", "\t", "", "\r", "", "\n", "")
+	slashKeeper  = strings.NewReplacer("%2F", "%252F", "%2f", "%252f")
+	escape       = regexp.MustCompile(`%([uU]00)?[[:xdigit:]]{2}`) // IIS has the longer form
 )
 
 // decode is a percent-decoder that leaves invalid escapes as they are.
