@@ -168,6 +168,30 @@ func TestDeniedStreamHasNoOtherURL(t *testing.T) {
 	awaitBody(t, p.admin+"/metrics", `protocol="rtmp",reason="forbidden"`)
 }
 
+func TestRulesCoverVODFilesAndLadders(t *testing.T) {
+	t.Parallel()
+	dir := writeFiles(t, t.TempDir(), map[string]string{"a.mp4": "a", "b.mp4": "b", "c.mp4": "c", "d.mp4": "d"})
+	const rules = "rule:\n  /vod/a: {status: 403}\n  /vod/b.mp4: {status: 403}\n  /vod/c: {https-only: true}\n"
+	config := proxytest.File(t, "weir.yaml", []byte(rules))
+	p := startProgram(t, "-vod /vod/*=file://%s/*.mp4 -publish /in/ -abr /tv=/in/hi,/in/lo -config %s", dir, config)
+	c := dialRaw(t, p.http)
+	c.want("GET /vod/a.mp4", "403 Forbidden")
+	c.want("GET /vod/c.mp4", "308 Permanent")
+	c.want("GET /vod/d.mp4", "200 OK")
+	proxytest.Must(t, os.WriteFile(config, []byte(rules+"  /in/hi: {status: 403}\n"), 0o600))
+	proxytest.Must(t, exec.Command("weir", "reload", "-admin", p.admin).Run())
+	for _, path := range []string{"/vod/b/", "/vod/b/index.m3u8", "/vod/b/film_0.m4s", "/tv/index.m3u8", "/tv.flv"} {
+		c.want("GET "+path, "403 Forbidden")
+	}
+	for path, want := range map[string]string{"/vod/b": " 403 ", "/tv": " 403 ", "/in/lo": " 404 "} {
+		conn := dialRaw(t, p.rtsp).conn
+		fmt.Fprintf(conn, "DESCRIBE %s%s RTSP/1.0\r\nCSeq: 1\r\n\r\n", p.rtsp, path)
+		if got, err := bufio.NewReader(conn).ReadString('\n'); !strings.Contains(got, want) {
+			t.Errorf("RTSP %s: %q, %v", path, got, err)
+		}
+	}
+}
+
 func TestRulesDoNotAnswerPeers(t *testing.T) {
 	t.Parallel()
 	a, b := startCluster(t, "-rule /#https-only,referer=example.com -trusted-proxies 127.0.0.0/8 -origin "+

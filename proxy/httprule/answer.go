@@ -93,8 +93,10 @@ func (s *Set) Answer(q *Request) Answer {
 	}
 	for _, p := range readings {
 		v.judge(s, p, "")
+		v.judgeAliases(s, p, p, false)
 		v.judgeStream(s, p, q.streamOf(p))
 		if strings.HasSuffix(q.Path, "/") && responder == &emptyRule {
+			v.judgeAliases(s, p, p, true) // a player page
 			v.judge(s, path.Join(p, "index.html"), p)
 		}
 	}
@@ -174,12 +176,23 @@ type verdict struct {
 	checksSite                          bool
 }
 
-// judge applies the rules for a path, as it is written and folded. judged is the reading that may stand for it, or ""
-// if the path is a reading itself.
+// judge applies the rules for a path, as it is written and folded. judged is the reading that may stand for
+// it, or "" if the path is a reading itself.
 func (v *verdict) judge(s *Set, path, judged string) {
-	if path != judged {
-		v.apply(s.answering, path, judged)
-		v.apply(s.folded, fold(path), fold(judged))
+	if path == judged {
+		return
+	}
+	v.apply(s.answering, path, judged)
+	v.apply(s.folded, fold(path), fold(judged))
+}
+
+// judgeAliases applies the rules for the aliases of a reading, or of its stream.
+func (v *verdict) judgeAliases(s *Set, path, reading string, isStream bool) {
+	if s.Aliases == nil {
+		return
+	}
+	for _, alias := range (*s.Aliases)(path, isStream) {
+		v.judge(s, alias, reading)
 	}
 }
 
@@ -193,6 +206,7 @@ func (v *verdict) judgeStream(s *Set, reading, stream string) {
 		v.judgeStream(s, reading, path.Clean(spaceRemover.Replace(stream)))
 	}
 	v.judge(s, stream, reading)
+	v.judgeAliases(s, stream, reading, true)
 	for range maxExtensions {
 		ext := path.Ext(stream)
 		if ext == "" {

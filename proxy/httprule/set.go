@@ -22,8 +22,13 @@ import (
 // FlagName is the name of the flag.
 const FlagName = "rule"
 
-// A Set is the value of -rule. It is immutable once the flags are parsed. A nil Set has no rules.
+// A Set is the value of -rule. It is immutable once it is in use. A nil Set has no rules.
 type Set struct {
+	// Aliases returns the other paths whose media a path serves. The options that refuse requests judge them too. It
+	// may be nil, and is set before the first request. isStream is false for the path of an HTTP request.
+	// It is a pointer because a reload compares sets with reflect.DeepEqual, for which no two functions are equal.
+	Aliases *func(path string, isStream bool) []string
+
 	all    []*Rule
 	table  ruleTable
 	values int // the number of calls of Set

@@ -164,6 +164,42 @@ func (l *Library) findDownload(at string) (d localFolder, fileURL string) {
 	return "", ""
 }
 
+// Aliases returns the other path of an asset whose mount omits the file's extension: /vod/a for /vod/a.mp4, and
+// /vod/a.mp4 for the stream /vod/a, its playlists, segments and near-VOD channels. isStream is false for the path of an
+// HTTP request. Aliases does no I/O, and is internal to Weir.
+func (l *Library) Aliases(at string, isStream bool) (all []string) {
+	if len(l.mounts) == 0 {
+		return nil
+	}
+	if !isStream {
+		ext := path.Ext(at)
+		if stem := strings.TrimSuffix(at, ext); slices.Contains(l.omittedExtensions(stem), ext) {
+			all = append(all, stem)
+		}
+		if !isAssetName(path.Base(at)) {
+			return all
+		}
+		at = path.Dir(at)
+	}
+	if assetPath, _, isChannel := splitChannelPath(at); isChannel {
+		at = assetPath
+	}
+	for _, omitted := range l.omittedExtensions(at) {
+		all = append(all, at+omitted)
+	}
+	return all
+}
+
+// omittedExtensions returns the extensions that the mounts of an asset's path add to the name of its file.
+func (l *Library) omittedExtensions(assetPath string) (all []string) {
+	for _, i := range l.index.matching(assetPath) {
+		if ext := path.Ext(l.mounts[i].urls[0]); formatOf(ext).isListed {
+			all = append(all, ext)
+		}
+	}
+	return all
+}
+
 var _ search.LocalFiles = (*Library)(nil)
 
 // IsLocal reports whether an HTTP path belongs to a local folder. A cluster does not fetch it through another edge.

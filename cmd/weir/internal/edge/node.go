@@ -106,6 +106,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		return nil, err
 	}
 	env.Upstream = library
+	c.rules.Aliases = new(n.ruleAliases(library))
 	n.addEvents(c, balancer.Streams().Events)
 	handler, err := n.addModes(c, env)
 	if err != nil {

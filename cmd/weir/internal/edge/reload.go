@@ -133,6 +133,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		done.Mistakes = []string{err.Error()}
 		return done, errInvalidConfig
 	}
+	next.rules.Aliases = r.rules.Load().Aliases
 	done.Changed, done.Restart = r.compare(next)
 	if err := r.apply(next, done.Changed); err != nil {
 		return done, err

@@ -7,6 +7,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy/httprule"
+	"weir/splitter"
 )
 
 // ruleConfig returns the rules for the admin API.
@@ -21,4 +22,18 @@ func (c *Config) sourceOfRule(r *httprule.Rule) string {
 		return c.Source(httprule.FlagName)
 	}
 	return fmt.Sprintf("%s, line %d", c.Flags.Lookup("config").Value, c.Settings[i].Values[r.Index].Line)
+}
+
+// ruleAliases returns the value of httprule.Set.Aliases: the other path of a VOD file, and the members of a ladder.
+func (n *Node) ruleAliases(library *splitter.VODLibrary) func(string, bool) []string {
+	return func(path string, isStream bool) []string {
+		all := library.Aliases(path, isStream)
+		if n.splitter == nil || !isStream {
+			return all
+		}
+		if g := n.splitter.ResolveLadder(path); g != nil && g.Ladders[0] == path {
+			all = append(all, g.Members...)
+		}
+		return all
+	}
 }
