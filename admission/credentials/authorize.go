@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -34,6 +35,11 @@ func (c *Authenticator) authorize(
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case hasLogin && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{user, password, v.Addr.Addr()})):
 	case c.canBeAnonymous(v) && t.acceptAnonymous(c.anonymous, c.users == nil && c.hook == nil):
+		if !t.access.file && v.Route.Suffix == ".m3u8" {
+			if err := c.authorizePlaylist(ctx, &t, s, query); err != nil {
+				return err
+			}
+		}
 	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
 	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
@@ -58,6 +64,33 @@ func (c *Authenticator) authorize(
 	}
 	return nil
 }
+
+// authorizePlaylist continues authorize for NAME.m3u8 if the stream NAME is open to anonymous viewers. An origin's
+// playlist at that URL is not, so the auth hook is still asked, and the viewer may have to be challenged.
+func (c *Authenticator) authorizePlaylist(
+	ctx context.Context, t *authResult, s *requestCredentials, query string,
+) error {
+	file := *t
+	if c.hook != nil && file.accept(c.queryHook(ctx, t.v, s, query)) {
+		t.grant, t.access.file = file.grant, file.access.file
+		return nil
+	}
+	err := cmp.Or[error](file.refusal, refuse(proxy.Unauthorized, "no credentials"))
+	if s.isPresent() && proxy.Refused(err).Reason == proxy.Unauthorized {
+		return err // guessing counts toward a ban
+	}
+	t.v.StreamCheck = openStreamChecker{c.withChallenges(classifyRefusal(err, false), t.v, t.now)}
+	return nil
+}
+
+// An openStreamChecker is the proxy.StreamChecker of a viewer that needs credentials only for the file at its URL.
+type openStreamChecker struct{ fileRefusal error }
+
+// CheckStream implements proxy.StreamChecker.
+func (openStreamChecker) CheckStream(context.Context, *proxy.Viewer) error { return nil }
+
+// FileRefusal returns the splitter's response if there is no such stream.
+func (o openStreamChecker) FileRefusal() error { return o.fileRefusal }
 
 // authorizeWrite is authorize for an HTTP request that may modify an origin, which takes the permission to publish at
 // its path. Viewers may still POST, because players do that for WHEP, DRM licenses and analytics.

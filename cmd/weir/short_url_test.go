@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -37,4 +38,23 @@ func TestShortPlaylistURL(t *testing.T) {
 	status.Store(http.StatusOK)
 	c.want("GET "+stream+".m3u8", "200 OK", "from the origin")
 	c.want("GET /in/a.m3u8", "200 OK", "from the origin")
+}
+
+func TestPlaylistBesideAnonymousStreamAsksForLogin(t *testing.T) {
+	t.Parallel()
+	hook := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.Contains(proxytest.ReadAll(t, r.Body), `"ann"`) {
+			w.WriteHeader(http.StatusUnauthorized)
+		}
+	}))
+	defer hook.Close()
+	users := proxytest.File(t, "users", []byte("ann:Weir:0c7f2c4684fe16d9ea72ccd209116c95")) // the password is pw
+	for _, flag := range []string{"-admission.users " + users, "-admission.hook " + hook.URL} {
+		p := startProgram(t, "-origin %s -source /cam=rtsp://%s/a -admission.anonymous /pub "+
+			"-admission.anonymous /cam %s", startSegmentOrigin(t), proxytest.ClosedAddr(t), flag)
+		c := dialRaw(t, p.http)
+		c.want("GET /pub.m3u8", "401 Unauthorized", "Basic realm")
+		c.want("GET /pub.m3u8\nAuthorization: Basic YW5uOnB3", "200 OK", "media")
+		c.want("GET /cam.m3u8", "302 Found")
+	}
 }

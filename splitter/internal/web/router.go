@@ -189,11 +189,19 @@ func (s *Router) Precedence(route proxy.Route) (isKnown, mayBeFile bool) {
 
 var errStreamOnly = errors.New("the credentials cover a stream of this name, but not a file")
 
+// fileRefusal returns the refusal of a file for a StreamOnly viewer. Admission control may have prepared a challenge.
+func fileRefusal(v *proxy.Viewer) error {
+	if check, ok := v.StreamCheck.(interface{ FileRefusal() error }); ok {
+		return check.FileRefusal()
+	}
+	return &proxy.Refusal{Reason: proxy.Forbidden, Err: errStreamOnly}
+}
+
 // serveNext passes a request to the next mode, unless the viewer is authorized only for a stream.
 func (s *Router) serveNext(w http.ResponseWriter, r *http.Request, route proxy.Route) {
 	v := proxy.ViewerFrom(r.Context())
 	if v.StreamOnly {
-		s.Refuse(w, &proxy.Refusal{Reason: proxy.Forbidden, Err: errStreamOnly})
+		s.Refuse(w, fileRefusal(v))
 		return
 	}
 	if route.IsPage() && route.Kind == proxy.RouteVOD { // it opens the asset, and takes no slot
