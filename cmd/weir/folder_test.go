@@ -59,6 +59,8 @@ func TestFolderOrigin(t *testing.T) {
 			writeFiles(t, dir, map[string]string{"hls/1.ts": "again", "hls/2.ts": "second"})
 			c.want("GET /w/hls/1.ts", "again")
 			c.want("GET /w/hls/2.ts", "second")
+			writeFiles(t, dir, map[string]string{"b.m3u8": "#EXTM3U\n#EXTINF:2,\n/w/b0.ts\n"})
+			c.want("GET /w/b.m3u8", "\n/w/b0.ts\n")
 			wantBody(t, p.admin+"/api/v1/explain?url=/w/hls/1.ts", "local folder", "file://"+dir+"/hls/1.ts")
 		})
 	}

@@ -136,6 +136,9 @@ func (x *exchange) mayRewrite(text []byte) bool {
 // edgePathOf returns the path at the edge for a URI of the manifest in the response. It returns "" for a URI that
 // already leads to the edge, or that the edge does not serve.
 func (x *exchange) edgePathOf(r reference, base manifesturi.Base) string {
+	if x.o.IsFolder() && r.authority == "" { // a folder has no URLs of its own, so its files name paths at the edge
+		return ""
+	}
 	climbs := base <= manifesturi.Document && strings.Contains(r.path, "../")
 	isHTTP := r.scheme == "" || proxy.Schemes[r.scheme].HTTP
 	if base == manifesturi.Foreign || !isHTTP || !climbs && !strings.HasPrefix(r.path, "/") {
