@@ -1,6 +1,7 @@
 package main
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
@@ -88,5 +89,13 @@ func TestFolderKeepsNoEdgeReady(t *testing.T) {
 			return ok
 		})
 		wantBody(t, p.http+"/w/", "<video>")
+	}
+}
+
+func TestFolderLeavesPostsToServers(t *testing.T) {
+	t.Parallel()
+	c := dialRaw(t, startProgram(t, "-origin file://%s -origin %s", t.TempDir(), startSegmentOrigin(t)).http)
+	for i := range 20 {
+		c.want(fmt.Sprintf("POST /%d/api\nContent-Length: 0", i), "200 OK")
 	}
 }

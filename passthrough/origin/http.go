@@ -91,6 +91,7 @@ const prefetchHeadroom = 2
 func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, path string) (httpAttempt, error) {
 	q := selectionCriteria{
 		protocol: httpProtocol, path: path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
+		needsServer: !isGetOrHead(req),
 	}
 	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
 		q.headroom = prefetchHeadroom

@@ -68,6 +68,7 @@ type selectionCriteria struct {
 	location     search.Location // which origins have the stream
 	isUnknown    bool            // no origin has served it yet
 	isStream     bool            // it is a stream or manifest, rather than a file
+	needsServer  bool            // no folder serves the method, so the servers of the pool get the request
 	dryRun       bool            // make no reservation, and do not advance the round robin
 }
 
@@ -236,6 +237,9 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 	for _, o := range sampled {
 		isNamed := q.origin == "" || o.name == q.origin || !p.source && o.matches(q.origin)
 		if !isNamed || q.protocol == rtspProtocol && !o.IsRTSP() { // a source may have URLs that cannot be relayed
+			continue
+		}
+		if q.needsServer && o.IsFolder() && !p.isLocal() {
 			continue
 		}
 		set.matched++
