@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/origintest"
@@ -17,7 +18,10 @@ import (
 func TestShortPlaylistURL(t *testing.T) {
 	t.Parallel()
 	var status atomic.Int32
-	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	web := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.RawQuery == "hang" {
+			<-r.Context().Done()
+		}
 		http.Error(w, "from the origin", cmp.Or(int(status.Load()), http.StatusNotFound))
 	}))
 	defer web.Close()
@@ -29,6 +33,11 @@ func TestShortPlaylistURL(t *testing.T) {
 	awaitBody(t, p.http+"/in/a.m3u8", "#EXT-X-STREAM-INF")
 	c := dialRaw(t, p.http)
 	c.want("GET "+stream+".m3u8", "302 Found")
+	began := time.Now()
+	c.want("GET /in/a.m3u8?hang", "302 Found")
+	if waited := time.Since(began); waited > 25*time.Second {
+		t.Errorf("a published stream has waited %v for an origin that hangs", waited)
+	}
 	c.want("GET /unknown.m3u8", "404 Not", "from the origin")
 	c.want("GET "+stream+"/a/...m3u8", "404 Not")
 

@@ -16,6 +16,7 @@ const (
 	absentTTL          = 30 * time.Second
 	errorTTL           = 3 * time.Second
 	defaultFileTimeout = 250 * time.Millisecond
+	playlistTimeout    = 2 * time.Second // for NAME.m3u8, which an origin is more likely to have
 )
 
 // maxFiles bounds the entries of each table in a fileExistenceCache.

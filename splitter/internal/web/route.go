@@ -17,7 +17,7 @@ import (
 const MountSuffix = "/;"
 
 // PlaylistSuffix is the Suffix of NAME.m3u8. Every playlist at an HTTP origin has that form too, so the origin is
-// always asked, and waited for.
+// always asked. Only a published stream or a source stops waiting for it.
 const PlaylistSuffix = ".m3u8"
 
 // A Route is one URL form that a protocol serves. Exactly one of Suffix, Prefix and Resolve is set.

@@ -285,7 +285,10 @@ func (s *Router) isLive(ctx context.Context, r *http.Request, route proxy.Route)
 	case route.Kind == proxy.RoutePublish:
 		return true
 	case route.Suffix == PlaylistSuffix:
-		return false
+		isOwn := s.cfg.Feeds.HasPublisher(route.Stream) || s.cfg.Feeds.IsSource(route.Stream)
+		if !isOwn || !proxy.Sleep(ctx, playlistTimeout-s.FileTimeout) {
+			return false
+		}
 	// A name with an extension, such as .ts, is usually an origin's file unless the stream is known. Keep waiting for
 	// it.
 	case strings.HasPrefix(route.Suffix, ".") && !s.IsKnown(route.Stream):
