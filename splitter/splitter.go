@@ -20,6 +20,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/moment"
+	"weir/proxy/search"
 	"weir/splitter/flow"
 	"weir/splitter/internal/derive"
 	"weir/splitter/internal/election"
@@ -121,6 +122,7 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
 		IsVOD: func(string) bool { return false }, Publishing: s.listing,
 	}
+	router.LocalFiles, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
 	router.Posters, _ = web.ParsePosters(o.Posters) // both have been validated
 	router.EmbedSites, _ = web.ParseEmbedSites(o.EmbedSites)
 	if env.VOD != nil {

@@ -99,3 +99,12 @@ func TestFolderLeavesPostsToServers(t *testing.T) {
 		c.want(fmt.Sprintf("POST /%d/api\nContent-Length: 0", i), "200 OK")
 	}
 }
+
+func TestNewIndexPageShowsAtOnce(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	c := dialRaw(t, startProgram(t, "-origin file://%s", dir).http)
+	c.want("GET /\nAccept: text/html", "200 OK")
+	writeFiles(t, dir, map[string]string{"index.html": "my own page"})
+	c.want("GET /\nAccept: text/html", "my own page")
+}

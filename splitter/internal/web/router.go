@@ -32,6 +32,7 @@ type Config struct {
 	Channels []string               // paths of the linear channels
 	Assets   []string               // paths of the VOD assets that have a mount of their own
 
+	LocalFiles search.LocalFiles  // the file:// origins; may be nil
 	Publishing Publishing         // may be nil
 	Timeshift  *timeshift.Archive // may be nil
 	Posters    Posters
