@@ -135,6 +135,10 @@ func TestHTTPSOnly(t *testing.T) {
 	proxytest.Must(t, err)
 	c.want("GET /a", "401 Unauthorized")
 
+	c = dialRaw(t, startProgram(t, "%s", flags).http)
+	fmt.Fprint(c.conn, "PROXY TCP4 192.0.2.1 192.0.2.2 5000 443\r\n")
+	c.want("GET /a\nX-Forwarded-Proto: https", "403 Forbidden", "send-proxy-v2-ssl")
+
 	p = startProgram(t, "%s -front.public-address https://example.com:444/tv", flags)
 	dialRaw(t, p.http).want("GET /a", "Location: https://example.com:444/tv/a\r")
 }

@@ -19,16 +19,17 @@ import (
 // A conn is a client connection that counts its bytes and gives each write a deadline.
 type conn struct {
 	net.Conn
-	tcp      *net.TCPConn // the underlying socket; nil if it is not TCP
-	l        *listener
-	remote   net.Addr // the client's address, which may come from a proxy
-	peeked   []byte   // read with the PROXY header; owned by the reading goroutine
-	release  func()
-	records  *recordBatcher // between TLS and this connection; only for HTTPS
-	certName string         // the name in the client's certificate; not set for HTTP/2
-	tunnel   *rtsp.Tunnel   // the tunnel whose GET this connection carries, or nil
-	inTunnel bool           // a tunnel owns this connection as its POST
-	hadTLS   bool           // its PROXY header says that the balancer has terminated TLS
+	tcp       *net.TCPConn // the underlying socket; nil if it is not TCP
+	l         *listener
+	remote    net.Addr // the client's address, which may come from a proxy
+	peeked    []byte   // read with the PROXY header; owned by the reading goroutine
+	release   func()
+	records   *recordBatcher // between TLS and this connection; only for HTTPS
+	certName  string         // the name in the client's certificate; not set for HTTP/2
+	tunnel    *rtsp.Tunnel   // the tunnel whose GET this connection carries, or nil
+	inTunnel  bool           // a tunnel owns this connection as its POST
+	isProxied bool           // it began with a PROXY header
+	hadTLS    bool           // its PROXY header says that the balancer has terminated TLS
 
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written

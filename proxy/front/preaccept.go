@@ -106,6 +106,7 @@ func (p *pendingConns) readProxyHeader(c net.Conn) {
 		return
 	}
 	accepted.peeked = append([]byte(nil), rest...)
+	accepted.isProxied = h != nil
 	accepted.hadTLS = h != nil && reportsTLS(h)
 	select {
 	case p.ready <- accepted:

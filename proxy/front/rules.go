@@ -121,6 +121,11 @@ var (
 		Reason: proxy.Forbidden,
 		Detail: "this path needs HTTPS, and the proxy that reports it is not in -trusted-proxies",
 	}
+	errUnreportedTLS = &proxy.Refusal{
+		Reason: proxy.Forbidden,
+		Detail: "this path needs HTTPS, and the PROXY header reports neither TLS nor a client in -trusted-proxies; " +
+			"in HAProxy, use send-proxy-v2-ssl",
+	}
 )
 
 // httpsURL returns the URL of r with HTTPS. It fails if the viewer seems to have requested that URL already.
@@ -140,6 +145,9 @@ func (f *Front) httpsURL(r *http.Request, v *proxy.Viewer) (string, error) {
 	}
 	claimed := cmp.Or(r.Header.Get(xForwardedProto), forwardedParameter(r.Header.Get(forwarded), "proto"))
 	if strings.HasPrefix(claimed, "https") && strings.EqualFold(host, strings.TrimSuffix(requested.Host, ":443")) {
+		if c := http1Conn(r); c != nil && c.isProxied {
+			return "", errUnreportedTLS
+		}
 		return "", errUntrustedHTTPS
 	}
 	return "https://" + host + prefix + r.URL.RequestURI(), nil
