@@ -15,6 +15,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/textfile"
 )
 
@@ -148,7 +149,8 @@ func (s *signOptions) signedURL(token string) (string, error) {
 		p = p[len(prefix):]
 	}
 	isGranted := p == s.claim.Path || strings.HasPrefix(p, strings.TrimSuffix(s.claim.Path, "/")+"/")
-	if !isGranted && p != "/playlist.m3u" { // any token opens the channel list
+	isOutput := (u.Scheme == "" || proxy.Schemes[u.Scheme].HTTP) && httprule.StreamOf(p) == s.claim.Path
+	if !isGranted && !isOutput && p != "/playlist.m3u" { // any token opens the channel list
 		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
 			s.claim.Path, cli.ErrUsage)
 	}

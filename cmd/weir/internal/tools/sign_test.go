@@ -85,6 +85,8 @@ func TestSignCommandURL(t *testing.T) {
 	f("/vod", "http://edge/vod/x?b=2&a=%2F#t=5", "http://edge/vod/x?b=2&a=%2F&token=TOKEN#t=5")
 	f("/my movie", "http://edge/my%20movie/x", "http://edge/my%20movie/x?token=TOKEN")
 	f("/cam", "rtsp://edge:8554/cam", "rtsp://edge:8554/cam?token=TOKEN")
+	f("/cam", "http://edge/cam.m3u8", "http://edge/cam.m3u8?token=TOKEN")
+	f("/cam", "http://edge/cam.flv", "http://edge/cam.flv?token=TOKEN")
 	f("/tv", "http://edge/playlist.m3u", "http://edge/playlist.m3u?token=TOKEN")
 	f("/", "/cam", "/cam?token=TOKEN")
 }
@@ -109,6 +111,8 @@ func TestSignCommandErrors(t *testing.T) {
 	f("viewer limit", false, "-path", "/a", "-max", "-1")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/ab/x")
 	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/")
+	f("is not below -path /a", true, "-path", "/a", "-url", "http://edge/a.txt")
+	f("is not below -path /a", true, "-path", "/a", "-url", "rtsp://edge/a.flv")
 	f("edges reject it", false, "-path", "/a", "-url", "http://edge/a/../b")
 	f("has no path", true, "-path", "/a", "-url", "edge:8080/a")
 	f("has no path", true, "-path", "/a", "-url", "http://edge")
