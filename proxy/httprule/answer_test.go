@@ -120,6 +120,12 @@ func TestReferer(t *testing.T) {
 	}
 }
 
+func TestListOfReferersNamesTheRemedy(t *testing.T) {
+	if err := new(Set).Set("/#referer=a.com,b.com"); !strings.Contains(fmt.Sprint(err), "repeat the option") {
+		t.Error(err)
+	}
+}
+
 func TestOnlyDenialsApplyToOtherProtocols(t *testing.T) {
 	s := setOf(t, "/#status=404 /up#status=ready /old#redirect=/a /a#status=off,https-only,referer=b /a/b#status=403")
 	for path, want := range map[string]int{"/up": 404, "/old": 404, "/a/c": 0, "/a/B;c": 403} {
@@ -164,6 +170,8 @@ func TestWarnings(t *testing.T) {
 	f("cors", "/#response-header=Access-Control-Allow-Origin: $http_origin")
 	f("always", "/#response-header=X-A: 1 always;")
 	f("https-only", "/#redirect=https://$host$request_uri", "/a#redirect=/b/$1", "/a#redirect=/b/{path}")
+	f("start with a dot", "/a/.*#status=403")
+	f("always sends 302", "/a#redirect=/b permanent", "/a#redirect=/b;", "/old/*#redirect=/new/*")
 	f("plain name", "/#credential=$arg_token")
 	f("use 403", "/#status=444")
 	f("remove them", "/#referer=blocked")

@@ -152,7 +152,14 @@ func parsePaths(escaped string) ([]string, error) {
 func (r *Rule) parse(text string, same []*Rule) error {
 	options := r.options()
 	if problems := options.Parse(text); len(problems) > 0 {
-		if unknown, _ := new(Rule).options().Extract(text); len(unknown) > 0 && len(r.headers) > 0 {
+		unknown, _ := new(Rule).options().Extract(text)
+		isHost := func(field string) bool {
+			return strings.Contains(field, ".") && hostPattern.MatchString(strings.TrimSpace(field))
+		}
+		if r.referers != nil && slices.ContainsFunc(unknown, isHost) {
+			return errors.New("referer: repeat the option for each host, as in referer=a.com,referer=b.com")
+		}
+		if len(unknown) > 0 && len(r.headers) > 0 {
 			return fmt.Errorf("%w; write a comma in a header's value as %%2C", problems[0])
 		}
 		return problems[0]

@@ -17,6 +17,8 @@ const (
 var (
 	// nginxLocation matches the modifiers of a location, the usual parts of a regular expression, and unexpanded braces.
 	nginxLocation = regexp.MustCompile(`^/(location |(~\*?|=)[ /.])|[|^{}]|\$$|\.\+|[^/]/?\.\*[.)]|\[\w-\w|\*.*[(\[]`)
+	// nginxTarget matches a wildcard in the target of a redirect, or what follows the target in nginx and Caddy.
+	nginxTarget = regexp.MustCompile(`\*|;$|\s(permanent|temporary|redirect|last|break|30\d)$`)
 	// variable matches a variable of nginx, or a placeholder of Caddy.
 	variable = regexp.MustCompile(`\$\{?[a-z][a-z_]{2,}|\$\d\b|\{[a-z][a-z_.]+\}`)
 )
@@ -61,6 +63,10 @@ func (s *Set) Warnings() (all []string) {
 		}
 		warnIf(nginxLocation.MatchString(r.Path), "this is taken literally, since "+pathRemedy)
 		warnIf(variable.MatchString(string(r.redirect.text)), "the target is taken literally, since "+redirectRemedy)
+		warnIf(strings.HasSuffix(r.Path, "/.*") && r.Path != "/.*",
+			"this matches only names that start with a dot, since "+pathRemedy)
+		warnIf(nginxTarget.MatchString(string(r.redirect.text)), "the target is taken literally; remove any *, final "+
+			"semicolon, flag or status, since redirect appends the rest of the path and always sends 302")
 		warnIf(r.status.code == 444, "the status 444 is sent, and does not close the connection; use 403")
 		warnIf(slices.Contains(r.referers, "blocked") || slices.Contains(r.referers, "server_names"),
 			"referer takes blocked and server_names for hosts; remove them, since the edge's own pages are allowed")
