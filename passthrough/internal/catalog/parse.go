@@ -120,12 +120,18 @@ func (c *Entry) finishOrigin(raw string) (problems []error) {
 	return problems
 }
 
+// isBarePath reports whether raw is a file name such as /srv/www or ./www.
+func isBarePath(raw string) bool {
+	first, _, _ := strings.Cut(raw, "/")
+	return raw != "" && slices.Contains([]string{"", ".", "..", "~"}, first) && !strings.Contains(raw, "//")
+}
+
 func parseOrigin(raw string) (*Entry, []error) {
 	switch {
 	case isFolderURL(raw):
 		return parseFolder(raw)
-	case strings.HasPrefix(raw, "/") && !strings.Contains(raw, "//"):
-		return nil, []error{errors.New("file:// is missing before the folder")}
+	case isBarePath(raw):
+		return nil, []error{errors.New("file:// is missing before the absolute path, as in file:///srv/www")}
 	}
 	return parseConfig(raw, originRole)
 }
@@ -145,8 +151,12 @@ func ParseOrigins(raws []string) (configs []*Entry, err error) {
 			}
 			seen[key] = true
 		}
+		shown := redactText(raw)
+		if name, _, _ := strings.Cut(raw, "#"); isBarePath(raw) && !strings.ContainsAny(name, ":@?=") {
+			shown = name
+		}
 		for _, err := range problems {
-			errs = append(errs, fmt.Errorf("-origin %s: %w", redactText(raw), err))
+			errs = append(errs, fmt.Errorf("-origin %s: %w", shown, err))
 		}
 		configs = append(configs, s)
 	}
