@@ -10,14 +10,15 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/pathrule"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/protocol/rtmp"
 	"weir/splitter/internal/push"
 	"weir/splitter/multicast"
 )
 
-// ConnectOrigin implements push.ConnectFunc. Only RTMP origins take publishers.
-func ConnectOrigin(ctx context.Context, l *proxy.Link) (push.OriginSession, error) {
-	return rtmp.ConnectOrigin(ctx, l)
+// ConnectOrigin is that of publish.Config. Only RTMP origins take publishers.
+func ConnectOrigin(ctx context.Context, l *proxy.Link, data *flv.DataRelay) (push.OriginSession, error) {
+	return rtmp.ConnectOrigin(ctx, l, data)
 }
 
 // ParsePushes parses a list of PATH=URL#options entries. Its errors contain no stream keys.

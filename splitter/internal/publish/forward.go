@@ -50,6 +50,7 @@ type forwarder struct {
 	hub      *Hub
 	target   *push.OriginTarget
 	push     *push.Push
+	data     flv.DataRelay
 	withdraw func()      // the announcement of encoderKey; may be nil
 	accepted moment.Time // by the first origin
 
@@ -82,7 +83,7 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 	h := p.hub
 	h.noteHost(v)
 	target := &push.OriginTarget{
-		Upstream: h.cfg.Upstream, Connect: h.cfg.ConnectOrigin, Placements: h.placements, Connections: &h.connections,
+		Upstream: h.cfg.Upstream, Placements: h.placements, Connections: &h.connections,
 		StreamKey: h.forwardedKey(v), IsTrusted: v.CanWrite, PauseTimeout: h.cfg.Timeout,
 	}
 	login := http.Request{Header: http.Header{"Authorization": {v.Authorization}}} // empty if it was for Weir
@@ -90,7 +91,10 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 		target.User = url.UserPassword(user, password)
 	}
 	w := &forwarder{hub: h, target: target, push: push.New(push.Config{Log: p.log}, p.path, target)}
-	w.push.Log, w.push.Data = p.log, new(flv.DataRelay)
+	w.push.Log = p.log
+	target.Connect = func(ctx context.Context, l *proxy.Link) (push.OriginSession, error) {
+		return h.cfg.ConnectOrigin(ctx, l, &w.data)
+	}
 	return w
 }
 
@@ -193,7 +197,7 @@ func (w *forwarder) send(s *session, input *live.Feed) error {
 // next connection. That may have another query, or reach an edge outside the cluster.
 func (w *forwarder) check(s *session, d delivery) {
 	w.push.Measure()
-	if w.push.Data.TakeDropped() > 0 {
+	if w.data.TakeDropped() > 0 {
 		w.push.Warn(errors.New("cue points or other data messages were dropped, because too many were waiting"))
 	}
 	if !s.isSilent() || d.Any.IsZero() {

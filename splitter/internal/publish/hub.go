@@ -39,6 +39,7 @@ import (
 	"weir/proxy/alert"
 	"weir/proxy/outcome"
 	"weir/proxy/stream"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
 )
@@ -55,7 +56,8 @@ type Config struct {
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer
 
-	ConnectOrigin push.ConnectFunc // for forwarded publishers
+	// ConnectOrigin is a push.ConnectFunc for a forwarded publisher with the given data messages.
+	ConnectOrigin func(context.Context, *proxy.Link, *flv.DataRelay) (push.OriginSession, error)
 
 	Timeout          time.Duration // how long a path counts as live without media
 	ReconnectTimeout time.Duration // how long viewers wait for a publisher, and how long a silent one stays connected

@@ -74,7 +74,7 @@ func (p *Publisher) Data() *flv.DataRelay {
 	if p.forwarder == nil {
 		return nil
 	}
-	return p.forwarder.push.Data
+	return &p.forwarder.data
 }
 
 // Warn is live.Feed.Warn for the stream at the publisher's path.

@@ -20,7 +20,6 @@ import (
 	"weir/proxy/event"
 	"weir/proxy/stream"
 	"weir/splitter/internal/election"
-	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 )
 
@@ -66,7 +65,6 @@ type Push struct {
 	Path   string
 	Target Target
 	Log    *zap.Logger
-	Data   *flv.DataRelay // nil unless it forwards an encoder
 
 	cfg  Config
 	sent atomic.Uint64

@@ -11,6 +11,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/push"
@@ -20,16 +21,17 @@ import (
 type originSession struct {
 	*client
 	origin string
+	data   *flv.DataRelay
 }
 
-// ConnectOrigin implements push.ConnectFunc.
-func ConnectOrigin(ctx context.Context, l *proxy.Link) (push.OriginSession, error) {
+// ConnectOrigin is a push.ConnectFunc for an encoder with the given data messages.
+func ConnectOrigin(ctx context.Context, l *proxy.Link, data *flv.DataRelay) (push.OriginSession, error) {
 	c, err := connect(ctx, l.Conn, originEndpoint(l))
 	if err != nil {
 		return nil, asRejection(err)
 	}
 	c.pings.isEnabled = true
-	return originSession{c, l.Origin}, nil
+	return originSession{c, l.Origin, data}, nil
 }
 
 // Publish implements push.OriginSession.
@@ -61,7 +63,7 @@ func (s originSession) Send(ctx context.Context, f *live.Feed, p *push.Push, mus
 	if err != nil {
 		return err
 	}
-	from := &sender{feed: f, push: p, out: out, isToOrigin: true, mustMove: mustMove}
+	from := &sender{feed: f, push: p, out: out, isToOrigin: true, mustMove: mustMove, data: s.data}
 	defer from.close()
 	_, err = from.sendTo(ctx, s.client, zap.String("origin", s.origin))
 	return asRejection(err)

@@ -52,11 +52,12 @@ func trackOf(p *flv.Packager, kind media.Kind) *media.Track {
 type outgoing struct {
 	*flv.Packager
 	push          *push.Push
-	takesAnyVideo bool        // the server is Weir or an origin
-	isSilenced    bool        // see flv.WithSilence
-	canConvert    func() bool // nil unless the push waits for a conversion to become available
-	mustMove      func() bool // see sender
-	fanout        *fanoutConn // nil unless the server is an origin
+	takesAnyVideo bool           // the server is Weir or an origin
+	isSilenced    bool           // see flv.WithSilence
+	canConvert    func() bool    // nil unless the push waits for a conversion to become available
+	mustMove      func() bool    // see sender
+	fanout        *fanoutConn    // nil unless the server is an origin
+	data          *flv.DataRelay // likewise
 
 	problems   []string
 	videoTime  uint32        // of the last frame

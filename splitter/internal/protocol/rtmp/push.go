@@ -145,7 +145,8 @@ type sender struct {
 	audio       live.AudioChoice // "" lets the server decide
 	addsSilence bool
 	isToOrigin  bool
-	mustMove    func() bool // see push.OriginSession; may be nil
+	mustMove    func() bool    // see push.OriginSession; may be nil
+	data        *flv.DataRelay // nil unless the server is an origin
 }
 
 func (s *sender) close() { s.out.Leave() }
@@ -170,7 +171,7 @@ func (s *sender) sendTo(ctx context.Context, c *client, details ...zap.Field) (t
 		Packager: s.out.Packager, push: s.push, takesAnyVideo: s.isToOrigin || c.isWeir(), mustMove: s.mustMove,
 	}
 	if s.isToOrigin {
-		stream.fanout = c.useFanout(s.out.Viewers)
+		stream.fanout, stream.data = c.useFanout(s.out.Viewers), s.data
 	}
 	tracks, unconverted := s.out.Select(), remux.FLV.ConversionErr(f, choice)
 	if !s.isToOrigin || unconverted != nil { // an origin needs no audio
@@ -258,7 +259,7 @@ func (c *client) sendBursts(ctx context.Context, from *outgoing, mustMove func()
 	var config *flv.Config
 	var start uint32
 	var buf []byte
-	write := withData(from.push.Data, func(t flv.Tag) { buf = appendChunks(buf, t, c.stream, c.chunkSize) })
+	write := withData(from.data, func(t flv.Tag) { buf = appendChunks(buf, t, c.stream, c.chunkSize) })
 	ordered := interleaver{write: write}
 	if from.fanout != nil && len(from.Tracks()) > 1 {
 		write = ordered.add
