@@ -70,7 +70,9 @@ func TestFlags(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want := Options{Wait: 30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
+	want := Options{
+		earlyTimeout: time.Minute,
+		Wait:         30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
 		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
 		Decoder: "ffmpeg", AudioConversions: -1, TimeshiftDisk: 10 << 30}
