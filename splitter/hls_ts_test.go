@@ -170,7 +170,7 @@ func TestEndOfALiveStream(t *testing.T) {
 		for _, e := range []*simEdge{a, b} {
 			mpd := e.file("manifest.mpd")
 			isEnded := strings.Contains(mpd, `type="static" mediaPresentationDuration`) &&
-				!strings.Contains(mpd, "minimumUpdatePeriod")
+				!strings.Contains(mpd, "minimumUpdatePeriod") && strings.HasSuffix(mpd, "</Period>\n</MPD>\n")
 			if !isEnded || !slices.Equal(periodTag.FindAllString(mpd, -1), periodTag.FindAllString(running, -1)) {
 				t.Errorf("%s ends\n%s\nwith\n%s", e.name, running, mpd)
 			}

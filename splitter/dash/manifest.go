@@ -56,7 +56,8 @@ func (p *presentation) manifest(ctx context.Context, all []*hls.Muxer, query str
 	return &hls.Response{Type: manifest.MPDType, Pieces: [][]byte{p.text, end}}, nil
 }
 
-// finalManifest is manifest for sealed muxers. The MPD has a duration, and announces no update.
+// finalManifest is manifest for sealed muxers. The MPD is static, and lacks the current time: a cache would take each
+// change of it for new media.
 func (p *presentation) finalManifest(ctx context.Context, all []*hls.Muxer, query string) (*hls.Response, error) {
 	res, err := p.manifest(ctx, all, query)
 	if err != nil {
@@ -68,7 +69,7 @@ func (p *presentation) finalManifest(ctx context.Context, all []*hls.Muxer, quer
 		p.mpd.Duration, p.mpd.Live.PublishTime = p.horizon, time.Now()
 		p.final = p.mpd.AppendMPD(nil)
 	}
-	res.Pieces[0] = p.final
+	res.Pieces = [][]byte{p.final}
 	return res, nil
 }
 

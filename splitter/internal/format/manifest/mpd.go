@@ -54,7 +54,7 @@ func (m *MPD) AppendMPD(b []byte) []byte {
 	for _, p := range m.Periods {
 		b = m.appendPeriod(b, p)
 	}
-	if m.Live == nil {
+	if m.Live == nil || m.Duration > 0 {
 		b = append(b, "</MPD>\n"...)
 	}
 	return b
