@@ -14,6 +14,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 )
 
@@ -76,7 +77,9 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 		since = time.Time{}
 	}
 	if was != nil && !info.Class.IsLive() { // the cached copy may be from a run that the tracker does not remember
-		if epoch := was.meta.Load().Epoch; epoch != "" && epoch != m.Epoch {
+		old := was.meta.Load()
+		hasJustEnded := old.Class.IsLive() && now.Sub(old.Answered) <= manifest.StallTime(info.Duration())
+		if old.Epoch != "" && old.Epoch != m.Epoch && !hasJustEnded {
 			since = now
 		}
 	}

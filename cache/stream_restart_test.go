@@ -6,6 +6,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/cache/internal/live"
@@ -122,6 +123,22 @@ func TestDASHRestartRevalidatesSegments(t *testing.T) {
 	f("another Period", fmt.Sprintf(liveMPDText, start, "0"), fmt.Sprintf(liveMPDText, start, "1"))
 	f("VOD with another duration", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(staticMPDText, "PT61S", "a"))
 	f("VOD, then live", fmt.Sprintf(staticMPDText, "PT60S", "a"), fmt.Sprintf(liveMPDText, start, "0"))
+}
+
+func TestEndOfADASHStreamKeepsItsSegments(t *testing.T) {
+	forEachPlayer(t, func(t bubble) {
+		o := &restartingOrigin{playlists: [2]string{
+			fmt.Sprintf(liveMPDText, "1999-01-02T03:04:05Z", "0"), fmt.Sprintf(staticMPDText, "PT60S", "a"),
+		}}
+		r := startCache(t, o.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		r.get("/dash/i.mpd")
+		r.get("/dash/v/1.m4s")
+		o.version.Store(1)
+		time.Sleep(3 * time.Second)
+		r.expect(r.get("/dash/i.mpd"), 200, o.playlists[1], "")
+		synctest.Wait()
+		r.expect(r.get("/dash/v/1.m4s"), 200, "/dash/v/1.m4s of version 0", "; hit")
+	})
 }
 
 // A segment that was cached before its stream began is revalidated, even if no earlier playlist was seen.
