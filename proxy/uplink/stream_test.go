@@ -245,6 +245,7 @@ func TestStreamsOfAnotherProcessCount(t *testing.T) {
 		old, sibling := &testLink{Scheduler: New(), t: l.t}, l.NewSibling()
 		l.t.Cleanup(old.wg.Wait)
 		old.pull("/a", 7, nil)
+		proxy.Sleep(l.t.Context(), sampleInterval/2) // a sample and an exchange at the same instant run in any order
 		l.wg.Go(func() {
 			for proxy.Sleep(l.t.Context(), sampleInterval) {
 				sibling.Exchange(old.LiveBytes())
