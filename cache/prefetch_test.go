@@ -120,17 +120,22 @@ func TestPrefetchAtTheLiveEdge(t *testing.T) {
 		})
 }
 
+// serveWithShortInit is serveTitle with segments that take much longer than the init section.
+func serveWithShortInit(manifest func() string) http.HandlerFunc {
+	title := serveTitle(manifest, 1000_000)
+	return func(w http.ResponseWriter, req *http.Request) {
+		if req.URL.Path == "/init.mp4" {
+			io.WriteString(w, "init")
+			return
+		}
+		title(w, req)
+	}
+}
+
 func TestGuessStopsWhenThePlayerStartsElsewhere(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		title := serveTitle(fragmentedPlaylist, 1000_000)
-		r := startNarrow(t, func(w http.ResponseWriter, req *http.Request) {
-			if req.URL.Path == "/init.mp4" {
-				io.WriteString(w, "init")
-				return
-			}
-			title(w, req)
-		})
+		r := startNarrow(t, serveWithShortInit(fragmentedPlaylist))
 		for _, name := range []string{"/a.m3u8", "/init.mp4", "/2.m4s"} {
 			r.get(name)
 		}
@@ -139,6 +144,18 @@ func TestGuessStopsWhenThePlayerStartsElsewhere(t *testing.T) {
 			t.Errorf("fetched %d bytes", got)
 		}
 		r.expect(r.get("/0.m4s"), 200, randomBytes(1000_000), "")
+	})
+}
+
+func TestGuessGoesOnWhenALivePlayerStartsBeforeIt(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		live := func() string { return strings.TrimSuffix(fragmentedPlaylist(), "#EXT-X-ENDLIST\n") }
+		r := startNarrow(t, serveWithShortInit(live))
+		for _, name := range []string{"/a.m3u8", "/init.mp4", "/0.m4s", "/1.m4s"} {
+			r.get(name)
+		}
+		r.expectOriginRequests("/1.m4s", 1)
 	})
 }
 

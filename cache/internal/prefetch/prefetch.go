@@ -110,15 +110,18 @@ func (r rendition) start() keys.RequestTarget {
 }
 
 // OnMiss is called when a fill for f has started. If f is an init section, it passes the first segment to fetch,
-// unless the player is probably switching renditions. If f is a segment, it withdraws that guess.
+// unless the player is probably switching renditions. If f is a VOD segment, it withdraws that guess. A live player
+// that starts elsewhere usually starts earlier, and needs the guessed segment next.
 func (p *Prefetcher) OnMiss(f File, fetch func(keys.RequestTarget) *uplink.Demand) {
 	r, ok := p.renditionOf(f)
 	if !ok {
 		return
 	}
 	if !r.hasInit(f.Path) {
-		guess, _ := p.guesses.Get(r.name)
-		guess.Withdraw()
+		if !r.manifest.Live() {
+			guess, _ := p.guesses.Get(r.name)
+			guess.Withdraw()
+		}
 		return
 	}
 	playedAt, _ := p.played.Get(p.manifests.TitleOf(f.Key.Host(), r.manifest))
