@@ -91,7 +91,7 @@ func (rr *retryableRequest) joinIcecastPages(a httpAttempt) {
 	}
 	wg.Wait()
 	for _, other := range others {
-		text = page.Merge(text, other)
+		text = page.Merge(text, other, a.res.Header)
 	}
 	body.Replace(text)
 	describeWhole(a.res, len(text))

@@ -8,9 +8,11 @@ package icecast
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"path"
+	"regexp"
 	"slices"
 	"strings"
 )
@@ -65,13 +67,26 @@ func (p Page) MayLackMounts(text []byte) bool {
 	return p == Status || p == XSPF && !bytes.Contains(text, []byte("<location>"))
 }
 
-// Merge returns one page for those of two origins. The listeners of a mount that both have are added up.
-func (p Page) Merge(first, second []byte) []byte {
-	if p == XSPF && !p.MayLackMounts(second) {
+// Merge returns one page for those of two origins. The listeners of a mount that both have are added up. An unreadable
+// status is left out, with a warning in h.
+func (p Page) Merge(first, second []byte, h http.Header) []byte {
+	switch {
+	case second == nil:
+	case p == Status:
+		return mergeStatus(first, second, h)
+	case !p.MayLackMounts(second):
 		return second
 	}
+	return first
+}
+
+func mergeStatus(first, second []byte, h http.Header) []byte {
 	all, other := parseStatus(first), parseStatus(second)
 	if all == nil || other == nil {
+		h.Set("Weir-Warning", "the mounts of an origin are missing, because its status is not valid JSON")
+		if other != nil {
+			return second
+		}
 		return first
 	}
 	for _, m := range other.mounts {
@@ -116,10 +131,27 @@ type status struct {
 	mounts []object
 }
 
+// stringOrNumber matches a JSON string, or a member's value that XSLT takes for a number, with its delimiters.
+var stringOrNumber = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|:[-+.\deE ]+[,}]`)
+
+// quoteInvalidNumbers repairs the status of Icecast 2.4, which writes titles such as "-" without quotes.
+func quoteInvalidNumbers(text []byte) []byte {
+	if json.Valid(text) {
+		return text
+	}
+	return stringOrNumber.ReplaceAllFunc(text, func(match []byte) []byte {
+		value, end := match[1:len(match)-1], match[len(match)-1]
+		if match[0] == '"' || json.Valid(value) {
+			return match
+		}
+		return fmt.Appendf(nil, ":%q%c", value, end)
+	})
+}
+
 // parseStatus returns nil if text is invalid.
 func parseStatus(text []byte) *status {
 	var page map[string]object
-	if json.Unmarshal(text, &page) != nil || page["icestats"] == nil {
+	if json.Unmarshal(quoteInvalidNumbers(text), &page) != nil || page["icestats"] == nil {
 		return nil
 	}
 	s := &status{server: page["icestats"]}

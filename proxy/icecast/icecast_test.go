@@ -36,7 +36,8 @@ func TestServe(t *testing.T) {
 	f("/a.xspf?t&u", "Icecast 2", "<location>http://o/a</location>", "<location>http://edge:81/a?t&amp;u</location>")
 	f("/all.m3u", "Icecast 2", "http://other/a", "http://other/a")
 	f("/a.m3u", "nginx", "http://other/a", "http://other/a")
-	f("/status-json.xsl", "Icecast 2", `{"icestats":{,}}`, `{"icestats":{,}}`)
+	f("/status-json.xsl", "Icecast 2", `{"icestats":{"a": - ,"b":"\":-,","c":-1,"d":3.}}`,
+		`{"icestats":{"a":" - ","b":"\":-,","c":-1,"d":"3.","host":"edge"}}`)
 	f("/radio/status-json.xsl", "Icecast 2", statusOfA, `{"icestats":{"host":"edge","source":`+
 		`{"listener_peak":5,"listeners":5,"listenurl":"http://edge:81/radio/a","title":7}}}`)
 
@@ -50,8 +51,22 @@ func TestMerge(t *testing.T) {
 	const other = `{"icestats":{"source":[{"listenurl":"http://p/b"},{"listeners":1,"listenurl":"http://p/a"}]}}`
 	const want = `{"icestats":{"source":[{"listeners":3,"listenurl":"http://o:8000/a","title":7},` +
 		`{"listenurl":"http://p/b"}]}}`
-	if got := Status.Merge([]byte(statusOfA), []byte(other)); string(got) != want {
+	if got := Status.Merge([]byte(statusOfA), []byte(other), nil); string(got) != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestInvalidStatusIsReported(t *testing.T) {
+	const invalid = `{"icestats":{,}}`
+	w := serve("/status-json.xsl", "Icecast 2", invalid)
+	if w.Body.String() != invalid || w.Header()["Weir-Warning"] == nil {
+		t.Errorf("got %s with %v", w.Body, w.Header())
+	}
+	for first, second := range map[string]string{invalid: statusOfA, statusOfA: invalid} {
+		h := http.Header{}
+		if got := Status.Merge([]byte(first), []byte(second), h); string(got) != statusOfA || h["Weir-Warning"] == nil {
+			t.Errorf("%s and %s: got %s with %v", first, second, got, h)
+		}
 	}
 }
 
@@ -61,7 +76,7 @@ func FuzzPages(f *testing.F) {
 	f.Fuzz(func(t *testing.T, page string) {
 		serve("/a.m3u", "Icecast", page)
 		serve("/a.xspf", "Icecast", page)
-		merged := Status.Merge([]byte(statusOfA), []byte(page))
+		merged := Status.Merge([]byte(statusOfA), []byte(page), http.Header{})
 		if got := serve("/status-json.xsl", "Icecast", string(merged)).Body; !json.Valid(got.Bytes()) {
 			t.Errorf("the status is %s", got)
 		}

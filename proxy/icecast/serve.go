@@ -28,10 +28,12 @@ func Serve(next http.Handler, w http.ResponseWriter, r *http.Request, listeners 
 	if !held.isHolding {
 		return
 	}
-	if page == Status {
-		held.text = localStatus(r, held.text, listeners)
-	} else {
+	if page != Status {
 		held.text = localPlaylist(r, page, held.text)
+	} else if s := parseStatus(held.text); s != nil {
+		held.text = localStatus(r, s, listeners)
+	} else {
+		w.Header().Add("Weir-Warning", "the status is not valid JSON, so its URLs and counts are those of the origin")
 	}
 	w.Header().Set("Content-Length", strconv.Itoa(len(held.text)))
 	w.Header().Set("Cache-Control", "no-cache, no-store")
@@ -65,11 +67,7 @@ func localPlaylist(r *http.Request, page Page, text []byte) []byte {
 }
 
 // localStatus replaces the URLs and the listener counts in a status. The mounts are beside it, under any prefix.
-func localStatus(r *http.Request, text []byte, listeners ListenersFunc) []byte {
-	s := parseStatus(text)
-	if s == nil {
-		return text
-	}
+func localStatus(r *http.Request, s *status, listeners ListenersFunc) []byte {
 	set(s.server, "host", proxy.PublicURL(r, "").Hostname())
 	for _, m := range s.mounts {
 		if m.mount() == "" {
