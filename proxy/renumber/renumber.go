@@ -97,6 +97,11 @@ func (o Offset) Apply(text []byte, h *playlist.HLS) []byte {
 
 func isURI(line string) bool { return line != "" && line[0] != '#' }
 
+// segmentTags are the prefixes of the tags that apply only to the next segment, ad markers included.
+var segmentTags = []string{
+	"#EXTINF", "#EXT-X-PROGRAM-DATE-TIME", "#EXT-X-GAP", "#EXT-X-CUE", "#EXT-X-SCTE35", "#EXT-OATCLS-SCTE35",
+}
+
 func isOfOneSegment(tag string) bool {
-	return isURI(tag) || slices.Contains([]string{"#EXTINF", "#EXT-X-PROGRAM-DATE-TIME", "#EXT-X-GAP"}, tag)
+	return isURI(tag) || slices.ContainsFunc(segmentTags, func(s string) bool { return strings.HasPrefix(tag, s) })
 }

@@ -34,6 +34,7 @@ func TestApply(t *testing.T) {
 	f(Numbers{0, 1}, "SEQ:1 +a1 BREAK +a2", "SEQ:101 COUNT:3 +a1 BREAK +a2")
 	f(Numbers{0, 1}, "SEQ:3 COUNT:2 +a3", "SEQ:103 COUNT:4 +a3")
 	f(Numbers{9, 1}, "SEQ:7 KEY,IV=0x1 +a7 +http://o/a8 BREAK +a9", "SEQ:100 COUNT:2 KEY,IV=0x1 BREAK +a9")
+	f(Numbers{1, 0}, "#EXT-X-CUE-OUT:30 +a0 +a1 #EXT-X-CUE-OUT:9 +a2", "SEQ:100 COUNT:2 BREAK +a1 #EXT-X-CUE-OUT:9 +a2")
 	f(Numbers{}, "KEY +a0", "")
 	f(Numbers{}, "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES +a0", "")
 }
