@@ -135,9 +135,21 @@ func TestHTTPSOnly(t *testing.T) {
 	proxytest.Must(t, err)
 	c.want("GET /a", "401 Unauthorized")
 
-	c = dialRaw(t, startProgram(t, "%s", flags).http)
-	fmt.Fprint(c.conn, "PROXY TCP4 192.0.2.1 192.0.2.2 5000 443\r\n")
-	c.want("GET /a\nX-Forwarded-Proto: https", "403 Forbidden", "send-proxy-v2-ssl")
+	p = startProgram(t, "%s", flags)
+	viaPort := func(port int, request string, want ...string) {
+		t.Helper()
+		c := dialRaw(t, p.http)
+		fmt.Fprintf(c.conn, "PROXY TCP4 192.0.2.1 192.0.2.2 5000 %d\r\n", port)
+		c.want(request, want...)
+	}
+	viaPort(80, "GET /a", "308 Permanent")
+	viaPort(443, "GET /a", "401 Unauthorized")
+	viaPort(8443, "GET /a\nX-Forwarded-Proto: https", "403 Forbidden", "send-proxy-v2-ssl")
+	c = dialRaw(t, p.http)
+	c.want("GET /a\nSec-Fetch-Site: none", "403 Forbidden", "X-Forwarded-Proto")
+	c.want("GET http://edge.test:443/a", "403 Forbidden", "X-Forwarded-Proto")
+	c.want("GET http://edge.test:80/a", "308 Permanent")
+	c.want("GET http://localhost/a\nSec-Fetch-Site: none", "308 Permanent")
 
 	p = startProgram(t, "%s -front.public-address https://example.com:444/tv", flags)
 	dialRaw(t, p.http).want("GET /a", "Location: https://example.com:444/tv/a\r")

@@ -115,7 +115,11 @@ func (p *pendingConns) readProxyHeader(c net.Conn) {
 	}
 }
 
+// reportsTLS reports whether the client has used TLS. With many balancers, only their port shows that.
 func reportsTLS(h *proxyproto.Header) bool {
+	if to, ok := h.DestinationAddr.(*net.TCPAddr); ok && to.Port == 443 {
+		return true
+	}
 	fields, _ := h.TLVs() // none if they are malformed
 	ssl, ok := tlvparse.FindSSL(fields)
 	return ok && ssl.ClientSSL()

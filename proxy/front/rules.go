@@ -121,6 +121,11 @@ var (
 		Reason: proxy.Forbidden,
 		Detail: "this path needs HTTPS, and the proxy that reports it is not in -trusted-proxies",
 	}
+	errUnreportedHTTPS = &proxy.Refusal{
+		Reason: proxy.Forbidden,
+		Detail: "this path needs HTTPS; the proxy that terminates it must send X-Forwarded-Proto, and be in " +
+			"-trusted-proxies",
+	}
 	errUnreportedTLS = &proxy.Refusal{
 		Reason: proxy.Forbidden,
 		Detail: "this path needs HTTPS, and the PROXY header reports neither TLS nor a client in -trusted-proxies; " +
@@ -143,12 +148,35 @@ func (f *Front) httpsURL(r *http.Request, v *proxy.Viewer) (string, error) {
 		}
 		host, prefix = strings.TrimSuffix(net.JoinHostPort(name, port), ":443"), v.Forwarded.Prefix
 	}
-	claimed := cmp.Or(r.Header.Get(xForwardedProto), forwardedParameter(r.Header.Get(forwarded), "proto"))
-	if strings.HasPrefix(claimed, "https") && strings.EqualFold(host, strings.TrimSuffix(requested.Host, ":443")) {
-		if c := http1Conn(r); c != nil && c.isProxied {
-			return "", errUnreportedTLS
+	if strings.EqualFold(host, strings.TrimSuffix(requested.Host, ":443")) {
+		if err := checkRedirectLoop(r, &requested); err != nil {
+			return "", err
 		}
-		return "", errUntrustedHTTPS
 	}
 	return "https://" + host + prefix + r.URL.RequestURI(), nil
+}
+
+// checkRedirectLoop returns a refusal if a request for the host of the HTTPS URL seems to have used TLS up to a proxy.
+// Any client can forge the signs of that, so they admit no request.
+func checkRedirectLoop(r *http.Request, requested *url.URL) error {
+	claimed := cmp.Or(r.Header.Get(xForwardedProto), forwardedParameter(r.Header.Get(forwarded), "proto"))
+	isClaimed := strings.HasPrefix(claimed, "https")
+	isImplied := requested.Port() != "" || hasSecureFetchMetadata(r, requested.Hostname())
+	c := http1Conn(r)
+	switch {
+	case !isClaimed && !isImplied:
+		return nil
+	case c != nil && c.isProxied:
+		return errUnreportedTLS
+	case isClaimed:
+		return errUntrustedHTTPS
+	}
+	return errUnreportedHTTPS
+}
+
+// hasSecureFetchMetadata reports whether a browser has used HTTPS. Without that, it sends Sec-Fetch-Site only to
+// loopback hosts (Fetch Metadata Request Headers §3).
+func hasSecureFetchMetadata(r *http.Request, host string) bool {
+	isLoopback := net.ParseIP(host).IsLoopback() || strings.HasSuffix("."+host, ".localhost")
+	return r.Header.Get("Sec-Fetch-Site") != "" && !isLoopback
 }
