@@ -23,8 +23,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// BenchmarkHit compares the server's CPU time for a 2 KB hit with no rules, 10 and 10,000. Three of them match, and use
-// every option. The servers take turns, so that other load affects all alike.
+// BenchmarkHit compares the server's CPU time for a 2 KB hit with no rules, 10 and 10,000. Three of them match, with options
+// of every kind. The servers take turns, so that other load affects all alike.
 func BenchmarkHit(b *testing.B) {
 	const batch = 200
 	clients := []func(){startHits(b, 0), startHits(b, 10), startHits(b, 10_000)}
@@ -63,7 +63,7 @@ func startHits(b *testing.B, n int) (hit func()) {
 	proxytest.Must(b, fs.Parse([]string{"-http=127.0.0.1:0", "-rtsp=", "-drain.notice=0s", "-cache.memory=16MiB"}))
 	all := []string{
 		"/#read-only,hide-header=x-amz-*,response-header=X-Site: one", "/vod#cors=https://site,unkeyed=device",
-		"/vod/film/*.ts#ttl=30d",
+		"/vod/film/*.ts#ttl=30d,referer=site,status=off",
 	}
 	for i := len(all); i < n; i++ {
 		all = append(all, fmt.Sprintf("/vod/%d/*.ts#ttl=1h", i))
