@@ -95,6 +95,7 @@ func (s *Set) Answer(q *Request) Answer {
 		v.judge(s, p, "")
 		v.judgeAliases(s, p, p, false)
 		v.judgeStream(s, p, q.streamOf(p))
+		v.judgeStream(s, p, s.streamOfSegment(p))
 		if strings.HasSuffix(q.Path, "/") && responder == &emptyRule {
 			v.judgeAliases(s, p, p, true) // a player page
 			v.judge(s, path.Join(p, "index.html"), p)

@@ -51,12 +51,15 @@ func TestAnswers(t *testing.T) {
 		/admin/open;a /admin/open/%252e%252e/x /my+cafe%CC%81/%C5%BF /admin.flv /Admin.FLV /admin.flv;a /;a/admin`)
 	f(deny, "served", "/ /administrator /a/admin /admin/open/X;a /a.keys /100%25.ts /a?/admin")
 	f(deny, "400", "/%"+strings.Repeat("25", maxReadings+1))
+	f("/tv/a#status=403 /tv/a-2#status=off", "403", "/tv/a-0.ts /tv/A-31.TS /tv/a-4000.m4v /tv/a-1.ts;b /tv/a%2D1.ts")
+	f("/tv/a#status=403 /tv/a-2#status=off", "served", "/tv/a-2.ts /tv/a-1.flv /tv/a-1-0.ts /tv/a1.ts /tv/a-b.ts /-1.ts")
+	f("/#status=403 /tv/a#status=off /tv/a.*#status=off", "served", "/tv/a/index.m3u8 /tv/a.flv")
 	f("/a/index.html#status=403", "403", "/a/ /A/")
 	f("/a#status=403 /A#status=off", "403", "/a /A")
 
 	allow := "/#status=404 /*.{ts,%20m4s,flv}#status=off /Pub#status=off /up#status=ready /old#redirect=/new " +
 		"/old/kept#redirect=off /old/secret#status=404 /ping#status=204"
-	f(allow, "served", "/a.ts /TV/a%20b.m4s /Pub/x /a.flv /12:00:00.ts /a%2Fb.ts")
+	f(allow, "served", "/a.ts /TV/a%20b.m4s /Pub/x /a.flv /12:00:00.ts /a%2Fb.ts /a-1.ts")
 	f(allow, "404", "/ /a /a.TS /a;.ts /a%3F.ts /a.txt;/b.ts /pub/x /Pub%2Fx /up/x /UP /old/kept /old/SECRET /OLD")
 	f(allow, "health", "/up /up/ /up?a")
 	f(allow, "204", "/ping")
@@ -173,6 +176,9 @@ func TestWarnings(t *testing.T) {
 	f("start with a dot", "/a/.*#status=403")
 	f("always sends 302", "/a#redirect=/b permanent", "/a#redirect=/b;", "/old/*#redirect=/new/*")
 	f("plain name", "/#credential=$arg_token")
+	f("in a loop", "/a#redirect=/b /b#redirect=/a", "/a#redirect=/b/c /b#redirect=/a",
+		"/a/*.ts#redirect=/b /b/*.ts#redirect=/a")
+	f("", "/a#redirect=/b /b#redirect=/c", "/#redirect=/a", "/a#redirect=/b /b#redirect=https://example.com/a")
 	f("use 403", "/#status=444")
 	f("remove them", "/#referer=blocked")
 	f("", "/*.{ts,m4s}#ttl=0", "/Alien (1979)#ttl=0", "/~ann#ttl=0", "/.*#status=404", `/#response-header=Nel: {"a":1}`)

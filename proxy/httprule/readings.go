@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"golang.org/x/text/unicode/norm"
+
+	"weir/proxy/pathrule"
 )
 
 // Origins get a path as the viewer wrote it, and may take it for another file than the canonical path names. Each
@@ -31,6 +33,23 @@ func StreamOf(p string) string {
 }
 
 var outputExtensions = []string{".m3u8", ".flv", ".ts", ".m3u", ".aac", ".mp3", ".opus"}
+
+// streamOfSegment returns NAME for a path such as NAME-12.ts, as nginx-rtmp and SRS name segments, and otherwise "". A
+// rule for NAME-12 shows that this is a stream of its own.
+func (s *Set) streamOfSegment(p string) string {
+	ext := path.Ext(p)
+	numbered := strings.TrimSuffix(p, ext)
+	stream, isNumbered := strings.CutSuffix(strings.TrimRight(numbered, "0123456789"), "-")
+	if !isNumbered || !slices.Contains(segmentExtensions, strings.ToLower(ext)) {
+		return ""
+	}
+	if _, isStream := s.answering.Get(pathrule.Prefix(numbered)); isStream || strings.HasSuffix(stream, "/") {
+		return ""
+	}
+	return stream
+}
+
+var segmentExtensions = []string{".ts", ".m4s", ".m4v", ".m4a"}
 
 // rewrites are what some servers do to a decoded path. A chain of servers may do several, in any order.
 var rewrites = []func(string) string{

@@ -67,6 +67,7 @@ func (s *Set) Warnings() (all []string) {
 			"this matches only names that start with a dot, since "+pathRemedy)
 		warnIf(nginxTarget.MatchString(string(r.redirect.text)), "the target is taken literally; remove any *, final "+
 			"semicolon, flag or status, since redirect appends the rest of the path and always sends 302")
+		warnIf(s.isRedirectLoop(r), "other rules redirect the target again, in a loop")
 		warnIf(r.status.code == 444, "the status 444 is sent, and does not close the connection; use 403")
 		warnIf(slices.Contains(r.referers, "blocked") || slices.Contains(r.referers, "server_names"),
 			"referer takes blocked and server_names for hosts; remove them, since the edge's own pages are allowed")
@@ -78,6 +79,24 @@ func (s *Set) Warnings() (all []string) {
 		}
 	}
 	return all
+}
+
+// isRedirectLoop reports whether a browser would give up on the redirects that begin with r.
+func (s *Set) isRedirectLoop(r *Rule) bool {
+	const maxRedirects = 20
+	path := r.Path // a pattern matches its own text
+	for range maxRedirects {
+		if r.redirect.localPath() == "" {
+			return false
+		}
+		path = decode(cutAt(r.location(&Request{Path: path}), "?#"))
+		a := s.Answer(&Request{Path: path, IsSecure: true})
+		if a.Action != Respond {
+			return false
+		}
+		r = a.Rule
+	}
+	return true
 }
 
 // NeedsHTTPS reports whether any rule has https-only.
