@@ -1,6 +1,7 @@
 package splitter_test
 
 import (
+	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
@@ -45,6 +46,7 @@ type simCluster struct {
 	connsByPath    map[string]net.Conn // the last of each
 	deadPath       string              // is refused
 	isCameraDown   bool
+	isOffAir       bool   // the camera responds, but has no streams
 	target, dialed string // the URL of /cam if it is an #always source, now and at the last dial
 }
 
@@ -131,6 +133,9 @@ func (e *simEdge) dialCamera(path string) (*proxy.Link, error) {
 	c := e.c
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.isOffAir {
+		return nil, &proxy.Refusal{Reason: proxy.NotFound}
+	}
 	isFull := c.sessions == c.maxSessions && c.maxSessions > 0
 	if c.isCameraDown || isFull || path == c.deadPath {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
@@ -157,7 +162,7 @@ func (c *simCluster) update(f func()) {
 func (c *simCluster) add(name string) *simEdge { return c.start(&simEdge{name: name}) }
 
 func (c *simCluster) start(e *simEdge) *simEdge {
-	e.c, e.Peers = c, proxy.Alone
+	e.c, e.Peers = c, cmp.Or(e.Peers, proxy.Alone)
 	o := splitter.Options{Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second}
 	o.Transport, o.Start, o.Publish = "tcp", "burst", c.publish
 	o.Ignore = c.ignore

@@ -6,10 +6,12 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"
@@ -183,6 +185,39 @@ func TestEndOfALiveStream(t *testing.T) {
 		}
 		if status, _ := b.fetch("manifest.mpd"); status == http.StatusOK {
 			t.Error("the ended MPD is kept for ever")
+		}
+	})
+}
+
+// ownsNothing is the cluster of an edge that packages a stream without owning its path, as the edge of an encoder does.
+type ownsNothing struct{ proxy.Peers }
+
+func (ownsNothing) Owner(string) (peer string, self bool) { return "a", false }
+
+// Each reload makes an edge try to open the stream again, and it refuses pulls of other edges meanwhile.
+func TestEndReachesAnEdgeWhileThePackagerLooksForTheSource(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 0)
+		c.members = []string{"/high", "/low"}
+		a, packager := c.add("a"), c.start(&simEdge{name: "b", Peers: ownsNothing{proxy.Alone}})
+		name := playlistURIs(packager.file("ts.m3u8"))[0]
+		time.AfterFunc(10*time.Second, func() {
+			c.update(func() { c.isOffAir = true })
+			c.stopCamera()
+		})
+		for !strings.HasSuffix(a.file(name), "#EXT-X-ENDLIST\n") {
+			time.Sleep(time.Second)
+		}
+		c.add("c")                  // now the owner
+		time.Sleep(3 * time.Second) // the edges forget that the source is missing
+		var other sync.WaitGroup
+		defer other.Wait()
+		other.Go(func() {
+			time.Sleep(time.Second / 2)
+			packager.fetch(name)
+		})
+		if status, text := a.fetch("manifest.mpd"); !strings.Contains(text, `type="static"`) {
+			t.Errorf("%d\n%s", status, text)
 		}
 	})
 }

@@ -120,6 +120,7 @@ func (o *feedOutput) newEndedStream() *endedStream {
 	if m := o.current.Load(); m != nil && (*m).edge() != "" {
 		peer := o.newPeerBackend((*m).edge(), state).(*peerSegmentProvider)
 		peer.requests = &sync.WaitGroup{} // they outlive the output
+		peer.isEnded = true
 		return &endedStream{respond: peer.respond, continuity: state, peer: peer}
 	}
 	if local := o.pause(); local != nil {
@@ -167,10 +168,12 @@ func finalFiles(window *hls.Muxer, mpd manifestFunc, query string) respondFunc {
 }
 
 // isSourceGone reports whether a feed could not be opened because of its source, and not because of a limit.
-func isSourceGone(err error) bool {
+func isSourceGone(r *http.Request, err error) bool {
 	switch proxy.Refused(err).Reason {
 	case proxy.NotFound, proxy.NoOrigin, proxy.NotLive, proxy.OriginDown, proxy.OriginSlow, proxy.OriginBad:
 		return true
+	case proxy.PeerChain: // this edge is still looking for the source, but the requesting edge may have done so
+		return r.Header.Get(endedHeader) != ""
 	}
 	return false
 }

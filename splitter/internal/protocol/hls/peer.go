@@ -35,6 +35,7 @@ type peerSegmentProvider struct {
 	stop     context.CancelFunc
 	requests *sync.WaitGroup // owned by the output
 	cutoff   time.Time       // see handoverState
+	isEnded  bool            // it belongs to an endedStream
 
 	reading atomic.Int64 // bytes reserved for the responses that are being read
 
@@ -58,6 +59,9 @@ const continuityHeader = "Weir-Live"
 
 // cutoffHeader has the age of the sender's handoverState.cutoff, as a Go duration. Older edges ignore it.
 const cutoffHeader = "Weir-Cutoff"
+
+// endedHeader says that the sender has lost the stream, and asks for its last files. Older edges ignore it.
+const endedHeader = "Weir-Ended"
 
 var (
 	errPeerUnavailable = errors.New("the peer edge is not packaging the stream")
@@ -185,6 +189,9 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	req := newPeerRequest(ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
 	if !pp.cutoff.IsZero() {
 		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
+	}
+	if pp.isEnded {
+		req.Header.Set(endedHeader, "1")
 	}
 	res, err := pp.client.AskEdge(pp.peer, req)
 	if err != nil {

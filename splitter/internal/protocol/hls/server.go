@@ -153,7 +153,7 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	switch {
 	case err == nil:
 		s.serveFeed(w, r, f, v.Route.Suffix)
-	case isSourceGone(err) && s.serveEnded(w, r):
+	case isSourceGone(r, err) && s.serveEnded(w, r):
 	case s.Router.IsForNextMode(r, err):
 		return false
 	default:
@@ -268,7 +268,7 @@ func isAbandoned(ctx context.Context, err error) bool {
 func (s *server) fail(w http.ResponseWriter, r *http.Request, f *live.Feed, err error) {
 	if v := proxy.ViewerFrom(r.Context()); f.State() == live.Ended && !isMultivariant(v.Route.Suffix) {
 		_, openErr := s.openFeed(r.Context(), v)
-		if openErr != nil && isSourceGone(openErr) && s.serveEnded(w, r) {
+		if openErr != nil && isSourceGone(r, openErr) && s.serveEnded(w, r) {
 			return
 		}
 	}
