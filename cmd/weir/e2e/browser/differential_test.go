@@ -244,7 +244,8 @@ func waitForFrame(t *testing.T, screens []*screen, id frameID) {
 }
 
 // droppedFrames returns how many successive frames the player may leave out by itself. An edge can lose only whole
-// segments, each of which has at least a GOP.
+// segments, each of which has at least a GOP. The direct player's own drops are no measure: it may have none while
+// another player on the same machine has six. ffmpeg drops nothing, and checks every frame of each origin.
 func (p framePlayer) droppedFrames() frameID {
 	if p.keepsTime {
 		return gopFrames - 1
