@@ -208,8 +208,8 @@ func TestEndReachesAnEdgeWhileThePackagerLooksForTheSource(t *testing.T) {
 		for !strings.HasSuffix(a.file(name), "#EXT-X-ENDLIST\n") {
 			time.Sleep(time.Second)
 		}
+		time.Sleep(7 * time.Second) // the feed of a ends too
 		c.add("c")                  // now the owner
-		time.Sleep(3 * time.Second) // the edges forget that the source is missing
 		var other sync.WaitGroup
 		defer other.Wait()
 		other.Go(func() {
