@@ -51,7 +51,7 @@ func TestAnswers(t *testing.T) {
 		/admin/open;a /admin/open/%252e%252e/x /my+cafe%CC%81/%C5%BF /admin.flv /Admin.FLV /admin.flv;a /;a/admin`)
 	f(deny, "served", "/ /administrator /a/admin /admin/open/X;a /a.keys /100%25.ts /a?/admin")
 	f(deny, "400", "/%"+strings.Repeat("25", maxReadings+1))
-	f("/tv/a#status=403 /tv/a-2#status=off", "403", "/tv/a-0.ts /tv/A-31.TS /tv/a-4000.m4v /tv/a-1.ts;b /tv/a%2D1.ts")
+	f("/tv/a#status=403 /tv/a-2#status=off", "403", "/tv/a-0.key /tv/A-31.TS /tv/a-4000.m4v /tv/a-1.ts;b /tv/a%2D1.ts")
 	f("/tv/a#status=403 /tv/a-2#status=off", "served", "/tv/a-2.ts /tv/a-1.flv /tv/a-1-0.ts /tv/a1.ts /tv/a-b.ts /-1.ts")
 	f("/#status=403 /tv/a#status=off /tv/a.*#status=off", "served", "/tv/a/index.m3u8 /tv/a.flv")
 	f("/a/index.html#status=403", "403", "/a/ /A/")

@@ -49,7 +49,8 @@ func (s *Set) streamOfSegment(p string) string {
 	return stream
 }
 
-var segmentExtensions = []string{".ts", ".m4s", ".m4v", ".m4a"}
+// segmentExtensions include that of the keys, which are numbered like segments.
+var segmentExtensions = []string{".ts", ".m4s", ".m4v", ".m4a", ".key"}
 
 // rewrites are what some servers do to a decoded path. A chain of servers may do several, in any order.
 var rewrites = []func(string) string{
