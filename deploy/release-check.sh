@@ -122,7 +122,7 @@ part_fuzz() {
 	done
 }
 
-part_harm() { run -run NoHarm ./proxy/search -args -seeds 2000; }
+part_harm() { run -run NoHarm ./proxy/search/searchtest -args -seeds 2000; }
 
 part_install() { run ./deploy -args -install; }
 

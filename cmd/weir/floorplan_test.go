@@ -80,7 +80,7 @@ var floorPlan = []layer{
 	{"cmd/weir/load", base + "cmd/weir/answer cmd/weir/internal/rtcclient"},
 	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
 	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
-	{"deploy/...", ""},
+	{"deploy/... proxy/search/searchtest proxy/httprule/bench", ""}, // only tests
 }
 
 // TestFloorPlan checks the imports of every package against floorPlan.

@@ -1,4 +1,6 @@
-package search_test
+// Package searchtest tests the search through the real modes. Beside the internal tests of package search, these tests
+// would make go test compile every mode a second time.
+package searchtest
 
 import (
 	"bufio"

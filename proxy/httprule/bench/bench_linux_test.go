@@ -1,4 +1,6 @@
-package httprule_test
+// Package bench measures rules in a real server. Beside the internal tests of package httprule, it would make go test
+// compile the front and the cache a second time.
+package bench
 
 import (
 	"bufio"
