@@ -188,7 +188,7 @@ func (g *Gate) StreamViewers(path string) int {
 	return g.slots.streamViewers(path)
 }
 
-// HasGuests reports whether this edge serves a stream to viewers that another edge counts. It is internal to Weir.
+// HasGuests reports whether this edge serves a stream to viewers that another edge counts.
 func (g *Gate) HasGuests(path string) bool {
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()

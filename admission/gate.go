@@ -40,9 +40,9 @@ type Config struct {
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 	Alerts  *alert.Registry // may be nil
-	Roster  *roster.Roster  // nil outside a cluster with keys; internal to Weir
+	Roster  *roster.Roster  // nil outside a cluster with keys
 
-	// Rules returns the value of -rule. It may be nil, and is internal to Weir.
+	// Rules returns the value of -rule. It may be nil.
 	Rules func() *httprule.Set
 }
 
@@ -470,8 +470,7 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	return id
 }
 
-// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests. It is internal
-// to Weir.
+// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
 func (g *Gate) StreamOf(v *proxy.Viewer) (stream string, isPlaying bool) {
 	id := g.identify(v)
 	g.slots.mu.Lock()

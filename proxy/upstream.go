@@ -51,7 +51,7 @@ type DialRequest struct {
 	// HTTP selects an HTTP origin, for the pull of an endless response.
 	HTTP bool
 	// HasConnect skips the edges of older releases, which would not pass the stream's host name and application to an
-	// RTMP origin. It is internal to Weir.
+	// RTMP origin.
 	HasConnect bool
 }
 
@@ -85,10 +85,9 @@ type Link struct {
 	AllowsWrites bool
 	// PageURL and SWFURL are the pageUrl and swfUrl of RTMP's connect command. Empty ones are not sent.
 	PageURL, SWFURL string
-	// Logins, if not nil, holds the rejected logins that the Upstream knows of, for a pull to share. Like
-	// package login, it is internal to Weir.
+	// Logins, if not nil, holds the rejected logins that the Upstream knows of, for a pull to share.
 	Logins *login.Backoff
-	// Search, if not nil, finds another origin if this one does not serve the stream. It is internal to Weir, too.
+	// Search, if not nil, finds another origin if this one does not serve the stream.
 	Search *search.Search
 }
 

@@ -113,7 +113,7 @@ func failedTest(reason stream.FailureReason, text string) stream.SourceTestResul
 	}
 }
 
-// UncountedListeners implements icecast.ListenersFunc. It is internal to Weir.
+// UncountedListeners implements icecast.ListenersFunc.
 func (s *Splitter) UncountedListeners(mount string) (n int) {
 	for _, f := range s.env.Feeds.AtPath(mount) {
 		if f.IsResponse() && f.State() == live.Up {

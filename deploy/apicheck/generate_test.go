@@ -36,17 +36,8 @@ func generateProgram(t *testing.T, m *module) string {
 	return program + g.body.String()
 }
 
-// isInternal reports whether a package is exempt from the promise. Those in proxy say so in their comments.
+// isInternal reports whether Go keeps other modules from importing a package.
 func isInternal(importPath string) bool {
-	switch strings.TrimPrefix(importPath, modulePrefix) {
-	case "proxy/cachecontrol", "proxy/httprule", "proxy/durable",
-		"proxy/login", "proxy/filelock", "proxy/host", "proxy/alert", "proxy/diskspace", "proxy/poison",
-		"proxy/pathrule", "proxy/outcome", "proxy/roster", "proxy/declaration", "proxy/proxytest/audience",
-		"proxy/hashlru", "proxy/verdict", "proxy/uplink", "proxy/localfile",
-		"proxy/manifest", "proxy/manifesturi", "proxy/egress", "proxy/s3", "proxy/search", "proxy/optional",
-		"proxy/renumber", "proxy/icecast":
-		return true
-	}
 	return strings.Contains(importPath+"/", "/internal/")
 }
 

@@ -200,13 +200,13 @@ func (b *Balancer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Uplink implements [uplink.Owner]. It is internal to Weir.
+// Uplink implements [uplink.Owner].
 func (b *Balancer) Uplink() *uplink.Scheduler { return b.uplink }
 
-// PlaylistOffsets returns the offsets of the playlists that have moved between origins. It is internal to Weir.
+// PlaylistOffsets returns the offsets of the playlists that have moved between origins.
 func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.Offsets }
 
-// FollowPlaylist implements [renumber.Follower]. It is internal to Weir.
+// FollowPlaylist implements [renumber.Follower].
 func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []byte) {
 	streams, path := b.router.streams, req.URL.Path
 	if mirrors, _ := b.table.mirrorPool(selectionCriteria{path: path}); mirrors != nil && b.table.hasRTMP() {

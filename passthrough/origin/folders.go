@@ -14,7 +14,7 @@ import (
 var _ search.LocalFiles = (*Balancer)(nil)
 
 // IsLocal reports whether only local folders serve an HTTP path. Its files are then not cached, and do not count toward
-// the uplink. IsLocal takes no lock, and is internal to Weir.
+// the uplink. IsLocal takes no lock.
 func (b *Balancer) IsLocal(path string) bool {
 	pools := b.table.localPools.Load()
 	if pools == nil {
@@ -53,7 +53,7 @@ func (t *originTable) serverPools() (all []*pool) {
 	return all
 }
 
-// FolderWarnings describes the file:// origins that cannot be opened now. It is internal to Weir.
+// FolderWarnings describes the file:// origins that cannot be opened now.
 func (o Options) FolderWarnings() (all []string) {
 	entries, _ := catalog.ParseOrigins(o.Origins) // Validate reports it
 	for _, e := range entries {

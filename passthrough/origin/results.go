@@ -37,7 +37,7 @@ func (m *metrics) countResponse(o *origin, out *http.Request, res *http.Response
 
 var _ outcome.MeteredUpstream = (*Balancer)(nil)
 
-// OriginMetrics implements [outcome.MeteredUpstream]. It is internal to Weir.
+// OriginMetrics implements [outcome.MeteredUpstream].
 func (b *Balancer) OriginMetrics() *outcome.OriginMetrics { return b.recorder.metrics.results }
 
 var _ outcome.MeteredConn = (*originConn)(nil)

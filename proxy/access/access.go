@@ -170,7 +170,7 @@ func (l *Log) recordResult(err error) {
 	}
 }
 
-// Add appends a line to the buffer. Like package outcome, it is internal to Weir.
+// Add appends a line to the buffer.
 func (l *Log) Add(r *outcome.Record) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -1,5 +1,4 @@
-// Package alert collects what is wrong at an edge, for the admin API, events and a metric. It is internal to Weir, and
-// its API may change.
+// Package alert collects what is wrong at an edge, for the admin API, events and a metric.
 //
 // A component reports a lasting condition as a Source, which is asked each time, so that no alert outlives its cause.
 // An incident, such as a refused encoder, is passed to the Registry, and stays listed for incidentTTL.

@@ -1,7 +1,4 @@
 // Package cachecontrol restricts what caches downstream, such as those of a CDN, may do with HTTP responses.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package cachecontrol
 
 import (

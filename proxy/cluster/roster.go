@@ -9,7 +9,7 @@ import (
 )
 
 // RosterNetwork returns the connections for this edge's roster, and announces that it has one. The cluster must have
-// keys. Call it once, before Run. It is internal to Weir.
+// keys. Call it once, before Run.
 func (c *Cluster) RosterNetwork() roster.Network {
 	c.announce(featureRoster)
 	return rosterNetwork{c.listen(alpnRoster), c}

@@ -1,5 +1,4 @@
-// Package declaration describes the streams whose media Weir does not parse, by what their manifests or SDP declare. It
-// is internal to Weir, and its API may change.
+// Package declaration describes the streams whose media Weir does not parse, by what their manifests or SDP declare.
 package declaration
 
 import (

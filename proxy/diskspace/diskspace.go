@@ -1,4 +1,4 @@
-// Package diskspace measures file systems. It is internal to Weir, and its API may change.
+// Package diskspace measures file systems.
 package diskspace
 
 import "math"

@@ -1,7 +1,4 @@
 // Package durable changes files so that the change survives a power loss once the call has returned.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package durable
 
 import (

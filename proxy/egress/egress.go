@@ -1,8 +1,5 @@
 // Package egress reaches origins through the forward proxy of HTTP_PROXY or HTTPS_PROXY. That takes an option, because
 // those variables are often set for a whole machine, and their proxy is rarely sized for media.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package egress
 
 import (

@@ -1,4 +1,4 @@
-// Package filelock keeps other processes out of a directory. It is internal to Weir, and its API may change.
+// Package filelock keeps other processes out of a directory.
 package filelock
 
 import (

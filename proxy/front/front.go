@@ -74,9 +74,9 @@ type Config struct {
 	// CanPublish reports that Handler accepts RTSP publishers. Their first request has Viewer.Publish set.
 	CanPublish bool
 
-	// Roster is nil outside a cluster with keys. It is internal to Weir.
+	// Roster is nil outside a cluster with keys.
 	Roster *roster.Roster
-	// Listeners corrects the status of an Icecast origin. It may be nil, and is internal to Weir.
+	// Listeners corrects the status of an Icecast origin. It may be nil.
 	Listeners icecast.ListenersFunc
 
 	// Resolver extends the rules for a stream to its other URLs. It may be nil.

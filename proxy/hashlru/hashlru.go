@@ -1,7 +1,4 @@
 // Package hashlru provides an LRU map for keys that clients choose.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package hashlru
 
 import (

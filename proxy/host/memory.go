@@ -1,5 +1,5 @@
 // Package host has what depends on the machine and its operating system: memory budgets, the limit of file descriptors,
-// and file names. It is internal to Weir, and its API may change.
+// and file names.
 package host
 
 import "sync"

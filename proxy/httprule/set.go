@@ -1,9 +1,6 @@
 // Package httprule implements -rule: options for the HTTP requests of a path. A [Set] holds the rules, and finds the
 // [Chain] that applies to a path. The cache reads its TTL and key options from the chain, and the front its methods and
 // header edits ([Editor]). Some options answer a request in place of an origin ([Set.Answer]).
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package httprule
 
 import (

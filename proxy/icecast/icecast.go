@@ -1,8 +1,5 @@
 // Package icecast adapts the pages in which an Icecast origin describes its mounts: it joins those of several origins,
 // and makes them lead to the edge.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package icecast
 
 import (

@@ -1,7 +1,4 @@
 // Package localfile opens the files of a local folder that viewers may read.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package localfile
 
 import (

@@ -3,9 +3,6 @@
 // A rejection may mean that the password is wrong, or only that the account may not see one resource. So it always
 // delays that resource, and delays the account's other resources only while the account has never worked. Those then
 // take turns, and the first that is accepted releases all.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package login
 
 import (

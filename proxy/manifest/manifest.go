@@ -1,7 +1,5 @@
 // Package manifest reads the HLS playlists and DASH MPDs that the edge proxies. It decides which responses have one,
 // decodes them, and says when a live one has stalled or would move a player backward. Package playlist parses the text.
-//
-// The package is internal to Weir, and may change in any release.
 package manifest
 
 import (

@@ -1,7 +1,4 @@
 // Package manifesturi replaces the URIs in HLS playlists and DASH MPDs, and leaves all other bytes as they are.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package manifesturi
 
 import (

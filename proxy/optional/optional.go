@@ -1,7 +1,5 @@
 // Package optional names the methods that one package looks for on a value of another. The implementation declares
 // each with var _, so that a changed signature fails to compile instead of switching a feature off.
-//
-// The package is internal to Weir, and may change in any release.
 package optional
 
 import (

@@ -1,5 +1,4 @@
-// Package outcome records how each request or session of a client has ended. It is internal to Weir, and may change in
-// any release.
+// Package outcome records how each request or session of a client has ended.
 //
 // Package front completes a [Record] for each HTTP request. For the other protocols, the ticket of admission control
 // completes one for each session (gate.go), and the code that sends a refusal calls [Recorder.Refuse]. Meanwhile, the

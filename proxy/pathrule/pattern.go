@@ -2,9 +2,6 @@
 // [Table] finds the patterns that match a path, and [Options] declares, parses and documents what follows the #.
 //
 // All paths are canonical; see proxy.CleanPath.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package pathrule
 
 import "strings"

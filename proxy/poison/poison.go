@@ -1,8 +1,5 @@
 // Package poison overwrites released buffers in race builds. A use after the release then shows as damaged media, and
 // as a data race if it is on another goroutine. Otherwise it would show only once another stream has reused the buffer.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package poison
 
 // Fill overwrites b up to its capacity. It does nothing unless the build has the tag race or poison.

@@ -1,9 +1,6 @@
 // Package renumber continues the sequence numbers of a live HLS playlist whose encoder has moved to another origin,
 // which numbers its segments anew. It holds the offsets that all edges must agree on, and applies them. Package
 // consistency decides when a stream has moved.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package renumber
 
 import (

@@ -6,9 +6,6 @@
 // edge's claims and then their changes. The claims of an edge that stops or falls silent remain as orphans for as long
 // as an idle viewer keeps its slot. The same connection carries an edge's room for redirected viewers, its clock, and
 // digests of its settings.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package roster
 
 import (

@@ -1,8 +1,5 @@
 // Package s3 reads objects from private S3-compatible buckets, with AWS Signature Version 4. Keys come from a URL or
 // the environment, never from a metadata service.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because two top-level
-// directories share it.
 package s3
 
 import (

@@ -8,9 +8,6 @@
 //
 // Run is the only loop that repeats a request at other origins. The search is one [Policy] of it; HTTP adds failover,
 // hedging and polling. [Attempts] limits what all of them together may send for one request of a viewer.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because three top-level
-// directories share it.
 package search
 
 import "time"

@@ -50,7 +50,7 @@ type Endpoint struct {
 }
 
 // Options declares the options of a source, in the order in which Target writes them. The balancer adds the checks that
-// depend on the URL. Like package pathrule, the method is internal to Weir.
+// depend on the URL.
 func (c *Config) Options() pathrule.Options {
 	text, list := pathrule.String, pathrule.Strings
 	return pathrule.Options{

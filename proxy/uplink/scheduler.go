@@ -6,9 +6,6 @@
 //
 // The package starts no goroutines and calls nothing back, so its methods may be called with any lock held, unless they
 // take a context.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package uplink
 
 import (

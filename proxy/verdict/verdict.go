@@ -1,9 +1,6 @@
 // Package verdict remembers which viewers an origin has accepted, so that they can share media that the edge fetches
 // once. The cache and the splitter ask the origin in their own protocols. A [Table] decides when they must, and who
 // continues while the origin does not answer.
-//
-// The package is internal to Weir, and may change in any release. It is importable only because several top-level
-// directories share it.
 package verdict
 
 import (

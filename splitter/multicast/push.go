@@ -87,7 +87,7 @@ func ParsePushURL(u *url.URL, options string) (p PushTarget, err error) {
 	return p, p.validate()
 }
 
-// Options declares the options of a push over UDP. Like package pathrule, it is internal to Weir.
+// Options declares the options of a push over UDP.
 func (p *PushTarget) Options() pathrule.Options {
 	setTTL := func(value string) (err error) {
 		if p.Way.TTL, err = strconv.Atoi(value); err != nil {

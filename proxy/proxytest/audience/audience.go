@@ -1,5 +1,5 @@
 // Package audience models the viewers of an HLS VOD library, to compare cache policies. It is a model, not a recorded
-// trace. The package is internal to Weir, and exempt from its compatibility promise.
+// trace.
 package audience
 
 import (

@@ -166,7 +166,7 @@ func (l *Library) findDownload(at string) (d localFolder, fileURL string) {
 
 // Aliases returns the other path of an asset whose mount omits the file's extension: /vod/a for /vod/a.mp4, and
 // /vod/a.mp4 for the stream /vod/a, its playlists, segments and near-VOD channels. isStream is false for the path of an
-// HTTP request. Aliases does no I/O, and is internal to Weir.
+// HTTP request. Aliases does no I/O.
 func (l *Library) Aliases(at string, isStream bool) (all []string) {
 	if len(l.mounts) == 0 {
 		return nil
