@@ -35,8 +35,8 @@ type banTable struct {
 	refusals [maxBanDuration / retryAfterStep]proxy.Refusal
 
 	mu        sync.Mutex
-	offenders *simplelru.LRU[netip.Addr, offenseCounter]
-	banned    *simplelru.LRU[netip.Addr, ban]
+	offenders simplelru.LRUCache[netip.Addr, offenseCounter]
+	banned    simplelru.LRUCache[netip.Addr, ban]
 	changed   bool // bans have changed since they were last gossiped
 
 	remote atomic.Pointer[remoteBans] // bans reported by other edges; never nil

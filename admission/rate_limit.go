@@ -25,7 +25,7 @@ type rateLimiter struct {
 
 	mu      sync.Mutex    // makes checking and taking from both buckets atomic
 	total   *rate.Limiter // nil means no limit
-	clients *simplelru.LRU[netip.Addr, *rate.Limiter]
+	clients simplelru.LRUCache[netip.Addr, *rate.Limiter]
 }
 
 // newRateLimiter returns nil if neither Options.Rate nor Options.ClientRate is set.

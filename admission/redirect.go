@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/admission/credentials"
@@ -35,7 +35,7 @@ var errWouldRedirect = &proxy.Refusal{Reason: proxy.Redirected}
 // must end up at the same edge again.
 type redirectTable struct {
 	total      prometheus.Counter
-	recent     *lru.Cache[roster.ID, sentRedirect]
+	recent     simplelru.LRUCache[roster.ID, sentRedirect]
 	describing sync.Mutex // serializes redirectRTSP; acquired before the slot table's mutex
 }
 

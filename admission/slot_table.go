@@ -28,7 +28,7 @@ type viewerSlotTable struct {
 	mu              sync.Mutex
 	slots           []*viewerSlot // unordered
 	lastID          uint64
-	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKey
+	kicked          simplelru.LRUCache[httpSlotKey, time.Time] // end of the block by kickKey
 	clients         map[netip.Addr]int
 	streams         map[string]*streamUsage
 	subjects        map[string]int
@@ -40,9 +40,9 @@ type viewerSlotTable struct {
 	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
 	remote          *clusterUsage // usage reported by other edges
 
-	counted, publishers int                                       // the slots that are not guests, and the publishers among them
-	byRosterID          map[roster.ID]*viewerSlot                 // the HTTP slots, if there is a roster
-	described           *simplelru.LRU[netip.AddrPort, time.Time] // see Gate.redirectRTSP
+	counted, publishers int                                           // slots other than guests; their publishers
+	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
+	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 }
 
 // A streamUsage is the viewer count and bitrate of one stream.

@@ -41,8 +41,8 @@ type urlStreamIndex struct {
 	roster   *roster.Roster      // gets each new subfolder; may be nil
 
 	mu       sync.Mutex
-	folders  *simplelru.LRU[string, streamFolder]
-	variants *simplelru.LRU[string, proxy.BitRate] // keyed by the path of the variant playlist
+	folders  simplelru.LRUCache[string, streamFolder]
+	variants simplelru.LRUCache[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
 // A streamFolder is a folder of an HTTP origin that belongs to a stream.

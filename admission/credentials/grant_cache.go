@@ -28,7 +28,7 @@ const (
 // cached grant covers the request.
 type grantCache struct {
 	mu    sync.Mutex
-	lru   *simplelru.LRU[[sha256.Size]byte, grantCacheEntry]
+	lru   simplelru.LRUCache[[sha256.Size]byte, grantCacheEntry]
 	epoch uint64 // incremented by clear
 }
 

@@ -36,7 +36,7 @@ func (r *hookResult) result() (*Grant, error) {
 // evict admitted viewers.
 type hookCache struct {
 	mu              sync.Mutex
-	allowed, denied *simplelru.LRU[[sha256.Size]byte, *hookResult]
+	allowed, denied simplelru.LRUCache[[sha256.Size]byte, *hookResult]
 }
 
 func newHookCache() *hookCache {

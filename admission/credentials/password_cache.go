@@ -22,8 +22,8 @@ const (
 // guessing cannot evict valid logins.
 type passwordCache struct {
 	mu      sync.Mutex
-	correct *simplelru.LRU[[sha256.Size]byte, *passwordCacheEntry]
-	wrong   *simplelru.LRU[[sha256.Size]byte, time.Time] // expiry times
+	correct simplelru.LRUCache[[sha256.Size]byte, *passwordCacheEntry]
+	wrong   simplelru.LRUCache[[sha256.Size]byte, time.Time] // expiry times
 }
 
 // A passwordCacheEntry holds the expiry time of a cached correct password. Each use extends until, but never past

@@ -21,7 +21,7 @@ import (
 // identified by host and path only, because their queries may be per-viewer tokens.
 type StreamTracker struct {
 	mu       sync.Mutex
-	streams  *simplelru.LRU[string, *trackedStream]
+	streams  simplelru.LRUCache[string, *trackedStream]
 	limit    int64                      // estimated bytes
 	weight   int64                      // sum over all streams
 	segments map[string]segmentPosition // by name without query

@@ -46,7 +46,7 @@ type Broadcaster struct {
 	epoch   uint64 // random; identifies this run of the node
 	count   uint64 // purges sent so far
 	topics  [purgeTopics]Log
-	cursors *simplelru.LRU[gossipTopicID, uint64] // the last purge number received
+	cursors simplelru.LRUCache[gossipTopicID, uint64] // the last purge number received
 
 	mu      sync.Mutex
 	pending []Order // to be sent on the next tick

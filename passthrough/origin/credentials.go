@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
 )
@@ -20,7 +21,7 @@ const maxWHEPSessions = 16384
 // A credentialPolicy decides which HTTP requests get the edge's credentials for an origin: the user and password of its
 // URL, and its configured headers, any of which may be an API key. They are meant for reading.
 type credentialPolicy struct {
-	whepSessions *lru.Cache[whepSessionID, struct{}]
+	whepSessions simplelru.LRUCache[whepSessionID, struct{}]
 }
 
 // A whepSessionID is the hash of an origin's name and a session's URL there.

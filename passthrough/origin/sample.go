@@ -25,7 +25,7 @@ const (
 type randomOriginSampler struct {
 	cumWeights []float64 // cumulative weights, parallel to pool.origins
 	names      map[string]*origin
-	nearest    *simplelru.LRU[string, []*origin] // top origins by rendezvous key
+	nearest    simplelru.LRUCache[string, []*origin] // top origins by rendezvous key
 }
 
 func newRandomOriginSampler(all []*origin) (r randomOriginSampler) {

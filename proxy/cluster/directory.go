@@ -49,8 +49,8 @@ type directory struct {
 	recent    []tableChange       // the latest changes, oldest first
 	published uint64              // version of the last record
 	replicas  map[ID]*replica
-	holders   map[uint64][]*replica          // by key hash, because each feed looks its key up several times a second
-	past      *simplelru.LRU[uint64, uint64] // the ranks of announcements that have ended, by key hash
+	holders   map[uint64][]*replica              // by key hash, which each feed looks up several times a second
+	past      simplelru.LRUCache[uint64, uint64] // the ranks of announcements that have ended, by key hash
 }
 
 // A tableChange is a change of this edge's table, and its time.

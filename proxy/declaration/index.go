@@ -22,9 +22,9 @@ const (
 // An Index describes HTTP streams from samples of the manifests that their viewers get.
 type Index struct {
 	mu      sync.Mutex
-	streams *simplelru.LRU[string, Stream]
-	sampled *simplelru.LRU[string, time.Time] // by the path of the manifest
-	samples int                               // in progress
+	streams simplelru.LRUCache[string, Stream]
+	sampled simplelru.LRUCache[string, time.Time] // by the path of the manifest
+	samples int                                   // in progress
 }
 
 // NewIndex returns an empty index.

@@ -50,8 +50,8 @@ type Backoff struct {
 	seed maphash.Seed
 
 	mu        sync.Mutex
-	resources *simplelru.LRU[uint64, *rejection]
-	accounts  *simplelru.LRU[uint64, *account]
+	resources simplelru.LRUCache[uint64, *rejection]
+	accounts  simplelru.LRUCache[uint64, *account]
 }
 
 // A rejection is the last rejected login of a resource or an account.

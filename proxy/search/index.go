@@ -156,8 +156,8 @@ type Index struct {
 	seed maphash.Seed
 
 	mu      sync.Mutex
-	served  *simplelru.LRU[uint64, *Location]
-	missing *simplelru.LRU[uint64, *Location]
+	served  simplelru.LRUCache[uint64, *Location]
+	missing simplelru.LRUCache[uint64, *Location]
 }
 
 // NewIndex returns an empty Index.
@@ -238,7 +238,7 @@ func (x *Index) update(r Resource, change func(l *Location, now time.Time)) {
 }
 
 // store sets the value of id in table, without allocating if it has one.
-func store(table *simplelru.LRU[uint64, *Location], id uint64, l Location) {
+func store(table simplelru.LRUCache[uint64, *Location], id uint64, l Location) {
 	if old, ok := table.Get(id); ok {
 		*old = l
 		return

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
@@ -54,14 +55,14 @@ type Tracker struct {
 
 	// mu serializes the changes of the tables below, which depend on their old values.
 	mu            sync.Mutex
-	viewings      *lru.Cache[uint64, viewing]           // by client and manifest
-	placements    *lru.Cache[uint64, placement]         // by Request.placeID
-	lastPlaylists *lru.Cache[uint64, cachedPlaylist]    // limited by maxCachedPlaylists
-	heads         *lru.Cache[uint64, head]              // by manifest and origin
-	dates         *lru.Cache[uint64, manifest.Progress] // by Request.sharedID and origin
-	sessions      *lru.Cache[uint64, session]           // limited by maxSessions
+	viewings      simplelru.LRUCache[uint64, viewing]           // by client and manifest
+	placements    simplelru.LRUCache[uint64, placement]         // by Request.placeID
+	lastPlaylists simplelru.LRUCache[uint64, cachedPlaylist]    // limited by maxCachedPlaylists
+	heads         simplelru.LRUCache[uint64, head]              // by manifest and origin
+	dates         simplelru.LRUCache[uint64, manifest.Progress] // by Request.sharedID and origin
+	sessions      simplelru.LRUCache[uint64, session]           // limited by maxSessions
 
-	playlists *lru.Cache[uint64, struct{}] // paths recognized as playlists by their content
+	playlists simplelru.LRUCache[uint64, struct{}] // paths recognized as playlists by their content
 }
 
 // NewTracker returns an empty Tracker, and registers its metrics.

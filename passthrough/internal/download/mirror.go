@@ -31,7 +31,7 @@ type Tracker struct {
 	seed maphash.Seed
 
 	mu      sync.Mutex
-	mirrors *simplelru.LRU[uint64, string] // name of the origin that serves a download
+	mirrors simplelru.LRUCache[uint64, string] // name of the origin that serves a download
 }
 
 // NewTracker returns an empty Tracker.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
@@ -20,9 +21,9 @@ const (
 
 // A negativeCache remembers the errors of streams that recently failed to open.
 type negativeCache struct {
-	errors   *lru.Cache[StreamKey, cachedError]
-	logged   *lru.Cache[StreamKey, proxy.Reason] // the reason that was logged last
-	demanded *lru.Cache[string, time.Time]       // Feed.LoginRefusedAt, by path
+	errors   simplelru.LRUCache[StreamKey, cachedError]
+	logged   simplelru.LRUCache[StreamKey, proxy.Reason] // the reason that was logged last
+	demanded simplelru.LRUCache[string, time.Time]       // Feed.LoginRefusedAt, by path
 
 	// when an origin last refused a key, although it served that with a viewer's ignored parameters
 	incomplete *hashlru.Map[StreamKey, time.Time]
@@ -75,7 +76,7 @@ func (c *negativeCache) isRepeated(k StreamKey, reason proxy.Reason) bool {
 }
 
 // addBounded adds an entry of bounded size. Clients choose the key, whose strings may be parts of a long request line.
-func addBounded[V any](table *lru.Cache[StreamKey, V], k StreamKey, value V) {
+func addBounded[V any](table simplelru.LRUCache[StreamKey, V], k StreamKey, value V) {
 	if len(k.Query) <= maxCachedQuery {
 		table.Add(StreamKey{strings.Clone(k.Path), strings.Clone(k.Query)}, value)
 	}

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2/simplelru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy"
@@ -21,7 +21,7 @@ type Cache[T comparable] struct {
 	log      *zap.Logger
 
 	mu      sync.Mutex
-	entries *lru.LRU[string, *entry[T]]
+	entries simplelru.LRUCache[string, *entry]
 	size    int64
 	sweeper *time.Timer // nil while the cache is empty
 }
@@ -31,15 +31,23 @@ const maxEntries = 10000
 // New returns a cache of capacity bytes, or less on a small host. It logs the panics of loads.
 func New[T comparable](capacity int64, log *zap.Logger) *Cache[T] {
 	l := &Cache[T]{Capacity: host.Budget(capacity), IdleTTL: 5 * time.Minute, log: log}
-	// fails only for a size below 1
-	l.entries, _ = lru.NewLRU(maxEntries, func(_ string, x *entry[T]) { l.size -= x.size })
+	l.entries = newEntries(&l.size)
 	return l
 }
 
+// newEntries returns a table that subtracts removed entries from size. If it were generic or inlined, each caller of
+// New would compile the LRU again.
+//
+//go:noinline
+func newEntries(size *int64) simplelru.LRUCache[string, *entry] {
+	entries, _ := simplelru.NewLRU(maxEntries, func(_ string, x *entry) { *size -= x.size }) // the size is valid
+	return entries
+}
+
 // An entry is a value that is loaded or being loaded.
-type entry[T comparable] struct {
+type entry struct {
 	done        chan struct{} // closed when value and err are set
-	value       T
+	value       any           // a T
 	err         error
 	isAbandoned bool // the loading caller's context ended
 
@@ -62,20 +70,21 @@ func (c *Cache[T]) Get(
 			return *new(T), ctx.Err()
 		}
 		if !x.isAbandoned || ctx.Err() != nil {
-			return x.value, x.err
+			value, _ := x.value.(T) // fails only for a nil interface
+			return value, x.err
 		}
 	}
 }
 
 // entry returns the entry for a key. If it had to create the entry, the caller must load it.
-func (c *Cache[T]) entry(name string) (x *entry[T], revalidate bool) {
+func (c *Cache[T]) entry(name string) (x *entry, revalidate bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if x, ok := c.entries.Get(name); ok {
 		x.isIdle = false
 		return x, false
 	}
-	x = &entry[T]{done: make(chan struct{})}
+	x = &entry{done: make(chan struct{})}
 	c.entries.Add(name, x)
 	if c.sweeper == nil && c.IdleTTL > 0 {
 		c.sweeper = time.AfterFunc(c.IdleTTL, c.sweep)
@@ -102,7 +111,7 @@ func (c *Cache[T]) sweep() {
 }
 
 func (c *Cache[T]) load(
-	ctx context.Context, name string, x *entry[T], fetch func(context.Context) (T, int64, error),
+	ctx context.Context, name string, x *entry, fetch func(context.Context) (T, int64, error),
 ) {
 	defer close(x.done)
 	value, size, err := func() (value T, size int64, err error) {

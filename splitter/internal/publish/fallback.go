@@ -6,6 +6,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 )
@@ -20,7 +21,7 @@ const (
 
 // A fallbackLimiter enforces maxUnknownPaths.
 type fallbackLimiter struct {
-	known   *lru.Cache[string, struct{}]
+	known   simplelru.LRUCache[string, struct{}]
 	warning rate.Sometimes
 
 	mu      sync.Mutex

@@ -31,6 +31,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
@@ -80,7 +81,7 @@ type Hub struct {
 
 	fallbacks       *fallbackLimiter
 	fallbackWarning rate.Sometimes
-	fallbackPeriods *lru.Cache[string, fallbackPeriod] // by path
+	fallbackPeriods simplelru.LRUCache[string, fallbackPeriod] // by path
 	hasYielded      atomic.Bool
 
 	firstHost   atomic.Pointer[string] // see noteHost

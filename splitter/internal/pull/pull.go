@@ -9,9 +9,11 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/login"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
@@ -45,19 +47,19 @@ type Puller struct {
 
 	cfg      Config
 	limiter  *reconnectLimiter
-	logins   *login.Backoff                         // for links that have none
-	failures *lru.Cache[sourceOriginKey, time.Time] // of the origins of sources with backups
+	logins   *login.Backoff                                 // for links that have none
+	failures simplelru.LRUCache[sourceOriginKey, time.Time] // of the origins of sources with backups
 
-	changedTracks *lru.Cache[live.StreamKey, *sdp.Session] // see noteChangedTracks
-	histories     *lru.Cache[sourceOriginKey, *live.SegmentHistory]
+	changedTracks *hashlru.Map[live.StreamKey, *sdp.Session] // see noteChangedTracks
+	histories     *hashlru.Map[sourceOriginKey, *live.SegmentHistory]
 }
 
 // New returns a Puller.
 func New(cfg Config) *Puller {
 	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: login.NewBackoff()}
 	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
-	u.changedTracks, _ = lru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
-	u.histories, _ = lru.New[sourceOriginKey, *live.SegmentHistory](maxHistories)
+	u.changedTracks = hashlru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
+	u.histories = hashlru.New[sourceOriginKey, *live.SegmentHistory](maxHistories)
 	return u
 }
 

@@ -5,7 +5,6 @@ import (
 	"sync"
 
 	"github.com/cespare/xxhash/v2"
-	lru "github.com/hashicorp/golang-lru/v2"
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
@@ -19,7 +18,7 @@ const maxPlacements = 1 << 14
 // origin's name is the rank of an announcement.
 type Placements struct {
 	neighbors proxy.Neighbors
-	last      *lru.Cache[uint64, uint64]             // ranks by the hash of the path
+	last      *hashlru.Map[uint64, uint64]           // ranks by the hash of the path
 	refusals  *hashlru.Map[live.StreamKey, []string] // the origins that have refused an encoder since one accepted it
 
 	mu   sync.Mutex
@@ -28,7 +27,7 @@ type Placements struct {
 
 // NewPlacements returns empty placements.
 func NewPlacements(n proxy.Neighbors) *Placements {
-	last, _ := lru.New[uint64, uint64](maxPlacements) // fails only for a size below 1
+	last := hashlru.New[uint64, uint64](maxPlacements)
 	return &Placements{
 		neighbors: n, last: last, refusals: hashlru.New[live.StreamKey, []string](maxPlacements),
 		held: map[string]int{},

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy/alert"
@@ -38,8 +39,8 @@ var errTooLong = errors.New("audio conversion takes segments of at most 5 minute
 type Converter struct {
 	pool     *ffmpeg.Pool
 	log      *zap.Logger
-	outputs  *loadcache.Cache[*[]byte]   // by a hash of the input, and the span
-	failures *lru.Cache[string, failure] // the latest, by the path of a file or stream
+	outputs  *loadcache.Cache[*[]byte]           // by a hash of the input, and the span
+	failures simplelru.LRUCache[string, failure] // the latest, by the path of a file or stream
 }
 
 type failure struct {

@@ -35,6 +35,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/egress"
+	"weir/proxy/hashlru"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"
@@ -68,13 +69,13 @@ type Library struct {
 	packets        *loadcache.Cache[*playout.Segment] // segments packetized for RTSP
 	thumbnails     *loadcache.Cache[*Thumbnail]       // by path and version
 	folderProbes   singleflight.Group
-	playoutBudget  *playout.MemoryBudget      // bounds the packets that are being played
-	join           string                     // see Options.Join
-	channelFiles   map[string]string          // by the linear channel's path
-	skipped        sync.Map                   // []error by a value of channelFiles; see SkippedAssets
-	downOrigins    sync.Map                   // set of hosts that were logged as down
-	loggedErrors   *lru.Cache[string, string] // the last logged error, by asset path
-	warnings       *lru.Cache[live.VODWarning, struct{}]
+	playoutBudget  *playout.MemoryBudget        // bounds the packets that are being played
+	join           string                       // see Options.Join
+	channelFiles   map[string]string            // by the linear channel's path
+	skipped        sync.Map                     // []error by a value of channelFiles; see SkippedAssets
+	downOrigins    sync.Map                     // set of hosts that were logged as down
+	loggedErrors   *hashlru.Map[string, string] // the last logged error, by asset path
+	warnings       warningSet
 	recordings     *loadcache.Cache[*rtspRecording] // by asset path
 	recordingCache *rtspcache.Cache
 	limiter        *assetOpenLimiter
@@ -89,8 +90,8 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 	if err = errors.Join(err, channelsErr); err != nil {
 		return nil, err
 	}
-	logged, _ := lru.New[string, string](1000) // fails only for a size below 1
-	warnings, _ := lru.New[live.VODWarning, struct{}](maxWarnings)
+	logged := hashlru.New[string, string](1000)
+	warnings, _ := lru.New[live.VODWarning, struct{}](maxWarnings) // fails only for a size below 1
 	log = log.Named("title")
 	for _, m := range mounts {
 		if m.doubt != nil {

@@ -12,6 +12,12 @@ import (
 	"weir/splitter/internal/vod/asset"
 )
 
+// A warningSet is an LRU set that is safe for concurrent use.
+type warningSet interface {
+	ContainsOrAdd(live.VODWarning, struct{}) (isKnown, hasEvicted bool)
+	Keys() []live.VODWarning
+}
+
 // maxWarnings is how many warnings the status lists. The oldest are forgotten, and logged again if they recur.
 const maxWarnings = 100
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // An HTTP origin's file takes precedence over a stream's output of the same name, so the origin is asked first, and a
@@ -24,8 +25,8 @@ const maxFiles = 4096
 
 // A fileExistenceCache remembers which files the next mode has, by host and path.
 type fileExistenceCache struct {
-	absent  *lru.Cache[uint64, notFoundResponse]
-	present *lru.Cache[uint64, struct{}] // files that existed at their last request
+	absent  simplelru.LRUCache[uint64, notFoundResponse]
+	present simplelru.LRUCache[uint64, struct{}] // files that existed at their last request
 }
 
 // A notFoundResponse is the next mode's error response for a file.

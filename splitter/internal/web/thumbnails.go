@@ -39,7 +39,7 @@ func (t Thumbnail) name() string {
 // Thumbnails holds the most recent thumbnails by path.
 type Thumbnails struct {
 	mu     sync.Mutex
-	byPath *simplelru.LRU[string, Thumbnail]
+	byPath simplelru.LRUCache[string, Thumbnail]
 	size   int
 }
 

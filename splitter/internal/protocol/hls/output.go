@@ -10,9 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/ladder"
@@ -26,7 +25,7 @@ type feedOutput struct {
 	feed *live.Feed
 	cfg  *Config
 	// the playlist state of each stream; it outlives the feed, since players remember sequence numbers
-	continuities *lru.Cache[live.StreamKey, hls.PlaylistContinuity]
+	continuities *hashlru.Map[live.StreamKey, hls.PlaylistContinuity]
 
 	ctx    context.Context // of transfers
 	cancel context.CancelFunc
@@ -57,7 +56,7 @@ type feedOutput struct {
 	recent  recentFiles
 }
 
-func newFeedOutput(f *live.Feed, cfg *Config, kept *lru.Cache[live.StreamKey, hls.PlaylistContinuity]) *feedOutput {
+func newFeedOutput(f *live.Feed, cfg *Config, kept *hashlru.Map[live.StreamKey, hls.PlaylistContinuity]) *feedOutput {
 	ctx, cancel := context.WithCancel(context.Background()) // canceled by Close
 	o := &feedOutput{feed: f, cfg: cfg, continuities: kept, ctx: ctx, cancel: cancel}
 	o.respond = cfg.ts.around(f, o.packagedFile)

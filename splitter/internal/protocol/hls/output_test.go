@@ -12,9 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/proxytest"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
@@ -25,10 +24,7 @@ import (
 // A peer that fails only occasionally, as on a restart, keeps packaging. One that fails repeatedly is abandoned.
 func TestFailingPeerIsAbandoned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
-		if err != nil {
-			t.Fatal(err)
-		}
+		kept := hashlru.New[live.StreamKey, hls.PlaylistContinuity](1)
 		r := &feedOutput{feed: &live.Feed{}, continuities: kept}
 		fail := func() {
 			m := segmentProvider(&peerSegmentProvider{peer: "a", stop: func() {}})
@@ -70,8 +66,7 @@ func TestPlayersOfAFeedAreBounded(t *testing.T) {
 func TestFlowIsIdleForStandardPlayers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), time.Now())
-		kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
-		proxytest.Must(t, err)
+		kept := hashlru.New[live.StreamKey, hls.PlaylistContinuity](1)
 		out := newFeedOutput(f, &Config{watched: &sync.Map{}}, kept)
 		defer out.Close(t.Context())
 		canceled, cancel := context.WithCancel(t.Context())

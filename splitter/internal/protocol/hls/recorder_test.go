@@ -10,9 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/proxytest"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
@@ -54,8 +53,7 @@ func newRadio(t *testing.T, up proxy.Upstream, window time.Duration) *feedOutput
 	proxytest.Must(t, f.Subscribe(&livetest.IdleViewer{}))
 	archive, err := timeshift.New(timeshift.Config{Window: r.TimeshiftWindow, Log: f.Log})
 	proxytest.Must(t, err)
-	kept, err := lru.New[live.StreamKey, hls.PlaylistContinuity](1)
-	proxytest.Must(t, err)
+	kept := hashlru.New[live.StreamKey, hls.PlaylistContinuity](1)
 	out := newFeedOutput(f, &Config{Timeshift: archive, Linger: time.Hour, watched: &sync.Map{}}, kept)
 	t.Cleanup(func() { out.Close(t.Context()) })
 	return out

@@ -16,10 +16,10 @@ import (
 	"sync"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"
@@ -108,7 +108,7 @@ func Register(cfg Config) (record func(context.Context)) {
 	}
 	cfg.Feeds.States.Alerts.Add(cfg.converter.Alerts)
 	s.past.register()
-	kept, _ := lru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities) // fails only for a size below 1
+	kept := hashlru.New[live.StreamKey, hls.PlaylistContinuity](maxContinuities)
 	s.outputs.New = func(f *live.Feed) *feedOutput { return newFeedOutput(f, &s.Config, kept) }
 	route := web.Route{Kind: proxy.RouteSegmented, Elementary: true, Accepts: accepts, Serve: s.serve}
 	route.ServePast = s.past.serve

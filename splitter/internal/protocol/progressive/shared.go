@@ -14,9 +14,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	lru "github.com/hashicorp/golang-lru/v2"
-
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/playlist"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/live"
@@ -41,12 +40,12 @@ type responseSharer struct {
 	next http.Handler
 	seed maphash.Seed
 
-	mu        sync.Mutex                    // makes claimProbe atomic
-	postponed *lru.Cache[uint64, time.Time] // by the hash of a feed's key
+	mu        sync.Mutex                      // makes claimProbe atomic
+	postponed *hashlru.Map[uint64, time.Time] // by the hash of a feed's key
 }
 
 func (s *server) newResponseSharer(next http.Handler) http.Handler {
-	postponed, _ := lru.New[uint64, time.Time](maxPostponed) // fails only for a size below 1
+	postponed := hashlru.New[uint64, time.Time](maxPostponed)
 	return &responseSharer{server: s, next: next, seed: maphash.MakeSeed(), postponed: postponed}
 }
 

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy"
@@ -21,7 +22,7 @@ const maxFailures = 100
 type jpegDecoder struct {
 	still    *still.Decoder
 	log      *zap.Logger
-	failures *lru.Cache[string, failure] // the latest, by path
+	failures simplelru.LRUCache[string, failure] // the latest, by path
 }
 
 type failure struct {

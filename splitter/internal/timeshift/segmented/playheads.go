@@ -7,6 +7,7 @@ import (
 	"time"
 
 	lru "github.com/hashicorp/golang-lru/v2"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/timeshift"
@@ -18,8 +19,8 @@ const maxPlayheads = 1 << 16
 // Playheads remembers how far the players of delayed playlists are. Their names say that too, but only as long as the
 // window has the same gaps since their start. Those change when an edge leaves or returns.
 type Playheads struct {
-	known *lru.Cache[playerKey, playhead]
-	ends  *lru.Cache[renditionKey, time.Time] // the latest that a window has had
+	known simplelru.LRUCache[playerKey, playhead]
+	ends  simplelru.LRUCache[renditionKey, time.Time] // the latest that a window has had
 }
 
 type renditionKey struct{ stream, name string }
