@@ -61,6 +61,7 @@ func isEndlessMedia(req *http.Request, res *http.Response) bool {
 
 // Read implements [io.Reader].
 func (b *body) Read(p []byte) (int, error) {
+	b.segment.beginRead()
 	paid := 0
 	if len(p) > 0 && b.scheduler.isPaced(b.demand.class()) {
 		paid = b.scheduler.await(b.ctx, b.demand, len(p))
@@ -76,6 +77,7 @@ func (b *body) ReadToPipe(p *tcp.Pipe) (int, error) {
 	if b.scheduler.isPaced(b.demand.class()) {
 		return 0, errors.ErrUnsupported
 	}
+	b.segment.beginRead()
 	n, err := p.Fill(b.ReadCloser)
 	b.count(n, 0, err)
 	return n, err
@@ -85,7 +87,7 @@ func (b *body) count(n, paid int, err error) {
 	b.scheduler.count(b.demand.class(), n, paid)
 	switch {
 	case b.segment != nil:
-		b.segment.advance(n, err == io.EOF)
+		b.segment.endRead(n, err == io.EOF)
 	case b.endless != nil:
 		// One that does not fit gets what the live streams leave. It is not cut off, since it may be a file.
 		b.endless.measure(n, time.Now()) //nolint:errcheck // see above

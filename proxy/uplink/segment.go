@@ -7,10 +7,10 @@ import (
 )
 
 // A segmentClock derives the position of a stream from the downloads of its segments. The position follows the clock
-// while none is running, so only a slow download makes the stream lag, and a late segment does not.
+// while no read waits for the origin, so neither a late segment nor a slow viewer makes the stream lag.
 type segmentClock struct {
 	position  time.Duration
-	running   int
+	reads     int // in progress
 	idleSince time.Time
 }
 
@@ -20,7 +20,6 @@ type segmentTransfer struct {
 	duration time.Duration
 	size     int64 // -1 if it is sent while it is being encoded
 	received int64
-	hasEnded bool
 }
 
 // Pace is Scheduler.Pace for a file that the pull of an HLS source has requested. duration is 0 unless the file is a
@@ -43,21 +42,33 @@ func (st *Stream) beginTransfer(duration time.Duration, size int64) *segmentTran
 		return nil
 	}
 	c := &st.segments
-	idle := min(time.Since(c.idleSince), time.Hour)
-	if !st.isSegmented || c.running == 0 && idle > duration/2 { // the stream has waited at its live edge
+	hasWaited := c.reads == 0 && time.Since(c.idleSince) > duration/2 // at the live edge
+	if !st.isSegmented || hasWaited {
 		st.isSegmented, st.lag = true, lagDetector{hasKeptTime: true} // no encoder slows a complete segment
 	}
-	if c.running == 0 {
-		c.position += idle
-	}
-	c.running++
 	return &segmentTransfer{stream: st, duration: duration, size: size}
 }
 
-func (t *segmentTransfer) advance(n int, isLast bool) {
+// beginRead must be followed by endRead. t may be nil.
+func (t *segmentTransfer) beginRead() {
+	if t == nil {
+		return
+	}
+	t.stream.scheduler.mu.Lock()
+	defer t.stream.scheduler.mu.Unlock()
+	c := &t.stream.segments
+	if c.reads == 0 {
+		c.position += min(time.Since(c.idleSince), time.Hour)
+	}
+	c.reads++
+}
+
+func (t *segmentTransfer) endRead(n int, isLast bool) {
 	st, now := t.stream, time.Now()
 	st.scheduler.mu.Lock()
 	defer st.scheduler.mu.Unlock()
+	st.segments.reads--
+	st.segments.idleSince = now
 	t.received += int64(n)
 	if st.title != "" {
 		st.markActive(now)
@@ -77,12 +88,6 @@ func (t *segmentTransfer) end() {
 	st := t.stream
 	st.scheduler.mu.Lock()
 	defer st.scheduler.mu.Unlock()
-	if t.hasEnded {
-		return
-	}
-	t.hasEnded = true
-	st.segments.running--
-	st.segments.idleSince = time.Now()
 	if t.size <= 0 && st.isSegmented { // its time says nothing about the link
 		st.lag = lagDetector{}
 	}

@@ -2,6 +2,7 @@ package uplink
 
 import (
 	"errors"
+	"io"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -212,6 +213,42 @@ func TestSlowSegmentsRaiseAnAlert(t *testing.T) {
 			l.t.Errorf("alerts: %v; busy: %v", l.Alerts(), l.IsBusy())
 		}
 	})
+}
+
+// In pass-through, and for a response that the cache does not store, the viewer reads the origin's body.
+func TestSlowViewerIsNoSlowOrigin(t *testing.T) {
+	f := func(name string, wantAlert bool, originRate float64, viewerRates ...float64) {
+		simulate(t, 0, func(l *testLink) {
+			const size, chunk = 60 * mbit, mbit / 4
+			ctx, seg := l.t.Context(), Segment{"/a", "/a", "/a", 10 * time.Second, 10 * time.Second}
+			for _, rate := range viewerRates {
+				l.wg.Go(func() {
+					for ctx.Err() == nil {
+						next := time.Now().Add(seg.Interval)
+						body, _ := l.get(&Demand{Segment: seg}, size, originRate)
+						for range int(size / chunk) {
+							io.CopyN(io.Discard, body, chunk)
+							proxy.Sleep(ctx, time.Duration(chunk/mbit/rate*float64(time.Second)))
+						}
+						body.Close()
+						proxy.Sleep(ctx, time.Until(next))
+					}
+				})
+			}
+			hasAlert, held := false, time.Duration(0)
+			for range 120 {
+				held += l.heldWithin(time.Second)
+				hasAlert = hasAlert || len(l.Alerts()) > 0
+			}
+			if hasAlert != wantAlert || held > 0 != wantAlert {
+				l.t.Errorf("%s: alert: %v; background transfers waited for %v", name, hasAlert, held)
+			}
+		})
+	}
+	f("a slow viewer", false, 100, 1.6)
+	f("a paused viewer beside a fast one", false, 100, 0.001, 100)
+	f("a slow origin", true, 1.6, 100)
+	f("a slow origin and a paused viewer", true, 1.6, 0.001, 100)
 }
 
 func TestRenditionsAreBounded(t *testing.T) {
