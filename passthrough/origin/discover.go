@@ -189,8 +189,9 @@ func (d *discovery) pruneDiscovered(kept map[*catalog.Entry]bool, reported map[*
 const discoveryGrace = 15 * time.Second
 
 // ExpectDiscovery declares that origins will be supplied through Discover. Call it before Run. Viewers then get a
-// retryable error instead of a 404 while no origin is known. For the first 15 seconds they also get it for a path that
-// no known origin serves, because an edge that has just started has not received all gossip.
+// retryable error instead of a 404 while no origin is known, unless Options.Optional is set and none has ever been
+// discovered. For the first 15 seconds they get it for any path that no known origin serves, because an edge that has
+// just started has not received all gossip.
 func (b *Balancer) ExpectDiscovery() {
 	b.table.mu.Lock()
 	defer b.table.mu.Unlock()
@@ -208,7 +209,8 @@ var errNoRoute = errors.New("no -origin or -source matches this path and protoco
 
 // noOriginError returns the error for a path that matches no pool. t.mu must be held.
 func (t *originTable) noOriginError(path string, now time.Time) error {
-	if now.Before(t.discoveryDeadline) || !t.discoveryDeadline.IsZero() && t.isEmpty() {
+	needsOrigins := !t.discoveryDeadline.IsZero() && (!t.opts.Optional || t.hasDiscovered)
+	if now.Before(t.discoveryDeadline) || needsOrigins && t.isEmpty() {
 		r := &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
 		if t.pool(httpProtocol, path) != nil {
 			r.Err = proxy.ErrOnlyHTTPOrigin

@@ -519,3 +519,20 @@ func TestUnknownOriginsAreExpected(t *testing.T) {
 		refuses("/cam", proxy.NoOrigin, 0)
 	})
 }
+
+// A cluster that only has publishers lacks no origin, unlike one whose agents have all left.
+func TestClusterWithoutOriginsHasNoOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := balancer(t)
+		b.opts.Optional = true
+		b.ExpectDiscovery()
+		<-time.After(discoveryGrace)
+		_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/live/show"})
+		wantRefusal(t, err, proxy.NoOrigin, 0)
+
+		b.Discover([]report.DiscoveredOrigin{rtspAt("127.0.0.1:1")})
+		b.Discover(nil)
+		_, err = b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/live/show"})
+		wantRefusal(t, err, proxy.OriginDown, time.Second)
+	})
+}
