@@ -28,6 +28,7 @@ type Tail struct {
 	Since   time.Time     // when it gained that
 	Longest time.Duration // segment
 	UsedAt  time.Time
+	Segment uint64 // a hash of the name and duration of its last segment; 0 from an older release
 }
 
 // A Follower is told of the live playlists that a cache stores, since it does not see those from other edges.
@@ -83,6 +84,9 @@ func (t *Table) Use(id uint64, o Offset) bool {
 		return true
 	}
 	o.Edge, o.Expires = t.Edge, time.Now().Add(TTL).Truncate(time.Second)
+	if old := t.Get(id); old.Origin != o.Origin && !o.Expires.After(old.Expires) {
+		o.Expires = old.Expires.Add(time.Millisecond) // of two with the same numbers, Merge keeps the later
+	}
 	t.Merge(Offsets{id: o})
 	if t.Get(id).Origin == "" {
 		return false

@@ -5,7 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/http"
+	"path"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -18,7 +20,8 @@ import (
 )
 
 // An origin to which an encoder has moved starts a playlist of its own. Unlike a replica that lags, it has no media
-// from before the old playlist stopped. Its segments then get the next numbers of the old one.
+// from before the old playlist stopped. Its segments then get the next numbers of the old one. A playlist that
+// continues the last served segment has not moved, whatever its origin and its discontinuities.
 
 const (
 	// dateMargin allows for HTTP dates, which have whole seconds.
@@ -76,6 +79,12 @@ func (r *Request) sharedHash(name string) uint64 {
 	return binary.BigEndian.Uint64(digest[:])
 }
 
+// segmentHash identifies a segment of the playlist. Its folder and query may differ between origins and viewers.
+func (r *Request) segmentHash(s playlist.MediaSegment) uint64 {
+	name, _, _ := strings.Cut(s.URI, "?")
+	return r.sharedHash(path.Base(name)) + uint64(s.Length)
+}
+
 // MovedTo returns the origin to which the stream of a playlist or segment has moved, or "". That outranks a session,
 // whose origin has older media under the same names. r may be nil.
 func (r *Request) MovedTo() string {
@@ -109,6 +118,7 @@ func (r *Request) recordTail(res Response) {
 		return
 	default:
 		e.advance(res.Origin, m)
+		e.Segment = r.segmentHash(m.hls.Segments[len(m.hls.Segments)-1])
 	}
 	e.UsedAt = t.Now()
 	t.Offsets.Tails.Add(r.sharedID, renumber.Tail(e))
@@ -146,7 +156,11 @@ func (r *Request) followMove(res Response) *Manifest {
 	mayHaveMoved := wasRenumbered || res.Origin != old.Origin && (applies || start.Sequence <= old.Last.Sequence)
 	switch {
 	case applies && isAhead:
-	case hasStarted && mayHaveMoved:
+	case offset.Origin != "" && r.isContinuation(m, old, offset):
+		if res.Origin != old.Origin { // otherwise, edges at different replicas would keep replacing the offset
+			offset.Origin, offset.Expires = res.Origin, time.Now()
+		}
+	case hasStarted && mayHaveMoved && !r.isContinuation(m, old, renumber.Offset{}):
 		if !old.isOverdue(t.Now()) && !t.cfg.IsDown(old.Origin) {
 			m.continuity = mayFollow
 			return m
@@ -164,6 +178,27 @@ func (r *Request) followMove(res Response) *Manifest {
 		return m
 	}
 	return r.apply(offset, m)
+}
+
+// isContinuation reports whether m, with an offset, lists the last served segment under the same number.
+func (r *Request) isContinuation(m *Manifest, old tail, offset renumber.Offset) bool {
+	h, sequence := m.hls, old.Last.Sequence-offset.To.Sequence+offset.From.Sequence
+	isListed := old.Last.Sequence >= offset.To.Sequence && h.Sequence <= sequence && sequence < h.Next()
+	if !isListed || r.segmentHash(h.Segments[sequence-h.Sequence]) != old.Segment {
+		return false
+	}
+	delay, margin := m.changedAt.Sub(old.Since), old.Longest/2+dateMargin
+	if !r.tracker.cfg.HasEncoders() {
+		return delay >= -margin // or else it is left over from an earlier broadcast
+	}
+	// RTMP servers all count from 0, and keep the segments of an earlier stay. The segment's date must match too.
+	for _, s := range h.Segments[sequence-h.Sequence+1:] {
+		if s.Break {
+			return false
+		}
+		delay -= s.Length
+	}
+	return delay.Abs() <= margin
 }
 
 // apply returns m with an offset, or as it is if too many playlists have one.
