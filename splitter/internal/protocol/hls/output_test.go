@@ -14,7 +14,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
-	"weir/proxy/proxytest"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
