@@ -92,7 +92,7 @@ func TestPlaylistBuffersAreBounded(t *testing.T) {
 func TestVariantsAreBoundedAndCounted(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("x", "Cache-Control", "max-age=600", "Vary", "Accept"))
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600", "Vary", "Accept")).withoutViewer()
 		for i := range maxVariants + 3 {
 			r.get("/a.txt", "Accept", fmt.Sprint(i, strings.Repeat("x", 30_000)))
 		}

@@ -16,6 +16,7 @@
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
 //     Package originbody reads the response, fill_lifetime.go decides how long it is valid, and fill_response.go stores
 //     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
+//     document.go has the fills of anything but media, and own_range.go the ranges that are not sliced.
 //   - Respond. response.go serves the object, response_gzip.go compresses long playlists, cache_status.go writes
 //     Cache-Status, and package cors allows sites to read it. If the response cannot be shared, each request is proxied
 //     separately, as unsafe methods are (forward.go).
@@ -292,6 +293,7 @@ type learnedOriginBehavior struct {
 	decodableUntil *hashlru.Map[string, time.Time] // by key; see decodableOnlyTTL
 	changed        *hashlru.Map[string, struct{}]  // keys not fetched since an unsafe request changed them
 
+	findings    *hashlru.Map[string, finding]        // by fillRequest.linkID
 	directUntil *hashlru.Map[groupClient, time.Time] // see sendFill
 }
 
@@ -302,6 +304,7 @@ func newOriginHints() *learnedOriginBehavior {
 	return &learnedOriginBehavior{
 		decodableUntil: hashlru.New[string, time.Time](maxHintKeys),
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
+		findings:       hashlru.New[string, finding](maxHintKeys),
 		directUntil:    hashlru.New[groupClient, time.Time](maxHintKeys),
 	}
 }

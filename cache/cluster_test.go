@@ -40,7 +40,7 @@ func startClusterCache(t *testing.T) (*testCache, *keyRecorder, *fakeOwner) {
 	r := startCacheWith(t, func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k },
 		func(w http.ResponseWriter, req *http.Request) {
 			w.Header().Set("Cache-Control", "max-age=600")
-			if req.URL.Path == "/own.html" {
+			if req.URL.Path == "/own.jpg" {
 				w.Header().Set("Cache-Control", "no-store")
 			}
 			w.Write([]byte("x")) //nolint:errcheck // the client sees a failed write
@@ -76,11 +76,12 @@ func TestOnlySharedFillsUseOwner(t *testing.T) {
 	f("/live/a/1.ts", none, "cache:/live/a")
 	f("/live/a/1.ts", none)
 	f("/films/one.mp4", none, "cache:/films/one.mp4")
-	f("/page.html?b=1", none, "cache:/page.html")
-	f("/live/a/key.key", none, "", "")                                // keys are never fetched through a peer
+	f("/page.html?b=1", none, "") // a personal fill
+	f("/page.html?b=1", http.Header{clientHeader: {"192.0.2.2"}}, "cache:/page.html")
+	f("/live/a/key.key", none, "")                                    // keys are never fetched through a peer
 	f("/mine.html", http.Header{"Authorization": {"Basic eDp5"}}, "") // the response is private
-	f("/own.html", none, "cache:/own.html", "")                       // private, so the viewer repeats it
-	f("/own.html", none, "")                                          // now marked uncacheable
+	f("/own.jpg", none, "cache:/own.jpg", "")                         // private, so the viewer repeats it
+	f("/own.jpg", none, "")                                           // now marked uncacheable
 	r.purge(purge.Order{URL: "/live/a/1.ts"})
 	f("/live/a/1.ts", none, "") // the owner may not have received the purge yet
 	r.purges.lastPurge.Store(time.Now().Add(-purgeSettleDelay).UnixNano())

@@ -37,6 +37,10 @@ func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (
 		}
 	}
 	a := f.request
+	if a.IsDocument {
+		f.result.denial = sharing.DenialOf(a.Class, res.StatusCode, res.Header)
+		return res, nil
+	}
 	f.result.denial = c.sharing.DenialOf(a.Key, a.Path, res.StatusCode, res.Header)
 	f.result.needsQuery = c.sharing.Learn(&a.Request, res)
 	f.result.isForLeader = a.MayOpenSession() && f.result.denial != sharing.NotDenied
@@ -85,7 +89,7 @@ func (v *viewerRequest) shouldAddQuery(q *lookupRequest, f *lookupResult, now ti
 
 // denialOf returns whether a cached response may deny access.
 func (c *Cache) denialOf(k keys.Key, m *objectMetadata) sharing.Denial {
-	if m.Status == http.StatusOK && !sharing.IsHTML(m.Header) {
+	if m.Status == http.StatusOK && !sharing.IsHTML(m.Header) || m.isPersonal() {
 		return sharing.NotDenied
 	}
 	return c.sharing.DenialOf(k, keys.PathOf(m.Path), m.Status, m.Header)
@@ -182,6 +186,10 @@ func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Res
 	switch {
 	case v.claim != nil:
 		return v.followChecked(f, res)
+	case v.document != notDocument:
+		return v.followDocument(f, a, res)
+	case f.hasOwnRange && r.status == http.StatusPartialContent && a.Client == f.request.Client:
+		return false, false
 	case r.isForLeader && !isLeader:
 		return false, true
 	case v.mayHideRefusal(f, a):

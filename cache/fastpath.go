@@ -113,7 +113,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h.failed = m.Status >= http.StatusBadRequest
 	h.filled = o.TakeFilled()
 	c.touch(o, m, now)
-	c.noteAccepted(m, p.Viewer.Addr.Addr(), now)
+	c.noteAccepted(o, m, p.Viewer.Addr.Addr(), now)
 	if m.Class == media.Segment {
 		c.offload.CountShared(q.key.Host(), p.Path, h.size)
 	}
@@ -145,7 +145,7 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	if c.keys.Host {
 		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)
 	}
-	q = lookupRequest{path: p.Path, options: c.optionsOf(p.Path), directives: noDirectives}
+	q = lookupRequest{path: p.Path, options: c.optionsOf(p.Path), directives: noDirectives, fast: p}
 	if q.options.credentials != nil { // a verdict depends on headers that the fast path does not parse
 		return q, false
 	}

@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"runtime"
 	"strconv"
 	"strings"
@@ -20,7 +21,8 @@ import (
 // fastHit requests path through the fast path. It returns nil if the fast path declines.
 func (r *testCache) fastHit(path string, head bool) (*http.Response, string) {
 	r.t.Helper()
-	a := r.Hit(&proxy.FastRequest{Head: head, Host: "edge", Path: path, Viewer: &proxy.Viewer{Path: path}})
+	v := &proxy.Viewer{Path: path, Addr: netip.MustParseAddrPort(r.viewer + ":1")}
+	a := r.Hit(&proxy.FastRequest{Head: head, Host: "edge", Path: path, Viewer: v})
 	if a == nil {
 		return nil, ""
 	}

@@ -39,6 +39,7 @@ type cacheFill struct {
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
 
 	decodableOnly bool // accept only content encodings that the edge can decode
+	hasOwnRange   bool // see needsOwnRange
 	noCache       bool // make upstream caches revalidate
 	invalidated   bool // an unsafe request for the key has succeeded meanwhile; set by the table
 
@@ -110,7 +111,7 @@ func (c *Cache) joinFill(
 			return
 		}
 		for _, f = range e.fills {
-			if a.CanJoin(&f.request.Request) {
+			if a.CanJoin(&f.request.Request) || a.awaitsOthers && f.request.awaitsOthers {
 				return
 			}
 		}
@@ -164,7 +165,7 @@ func (f *cacheFill) run() {
 	defer res.Body.Close() //nolint:errcheck // read-only
 	outcome.RemoveEcho(res.Header)
 	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
-	isBlankMedia := f.request.Class != media.Other && forward.IsBlank(res)
+	isBlankMedia := f.request.Class != media.Other && !f.request.IsPersonalFill() && forward.IsBlank(res)
 	if isBlankMedia {
 		f.finish(outcomeBypass, nil)
 		return
@@ -199,7 +200,12 @@ func (f *cacheFill) judgePrefetch() {
 func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	f.c.sharing.Prepare(&f.request.Request, f.attempts)
 	ctx = search.WithAttempts(f.c.withOwner(ctx, f.request), f.attempts) // saves a copy of the request
-	return f.c.sendFill(f.request, f.originRequest(ctx), f.attempts)
+	req := f.originRequest(ctx)
+	res, err := f.c.sendFill(f.request, req, f.attempts)
+	if err == nil && f.request.IsDocument {
+		f.c.learnFromKey(f.request.Key, req, res)
+	}
+	return res, err
 }
 
 // onEarlyHints passes a 103 response on to one of the waiting viewers.
@@ -228,7 +234,10 @@ func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	if f.stale != nil {
 		maps.Copy(req.Header, rules.ConditionalHeader(f.stale.meta.Load().Header))
 	}
-	if f.slice != nil {
+	f.hasOwnRange = f.needsOwnRange()
+	if f.hasOwnRange {
+		maps.Copy(req.Header, f.request.viewerRange)
+	} else if f.slice != nil {
 		req.Header["Range"] = []string{rangeHeader(*f.slice)}
 	}
 	if f.decodableOnly { // see decodableOnlyTTL

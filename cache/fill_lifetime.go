@@ -151,7 +151,7 @@ func (t *fillResponse) bypassIfForEdge() bool {
 		return false
 	}
 	isFile := t.res.StatusCode < http.StatusBadRequest
-	if isFile {
+	if isFile && !a.IsDocument {
 		t.c.sharing.RecordSharing(a.Key, a.Path, false)
 	}
 	isOwn := a.IsForLeader() && !(a.Class.IsManifest() && a.LacksTokens())

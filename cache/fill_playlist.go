@@ -53,13 +53,18 @@ func (t *fillResponse) readsManifest(m *objectMetadata, size int64) bool {
 	return m.mayBeManifest(size) && (t.c.options().Media == mediaAware || len(t.request.Secrets(m.Vary)) > 0)
 }
 
+// isManifest reports whether a response that begins at the file's first byte is a playlist or MPD to read.
+func (t *fillResponse) isManifest(m *objectMetadata, size int64) bool {
+	return t.readsManifest(m, size) && (m.Class != media.Other || t.sniff().IsManifest())
+}
+
 // handleManifestSlice handles a 206 response with the range s if it may be of a playlist or MPD, which is never stored
 // in slices. It reports whether it did.
 func (t *fillResponse) handleManifestSlice(m *objectMetadata, s rules.ByteRange, size int64) bool {
 	if !t.readsManifest(m, size) || m.Class == media.Other && size < 0 {
 		return false
 	}
-	if m.Class == media.Other && s.From == 0 && !t.sniff().IsManifest() {
+	if s.From == 0 && !t.isManifest(m, size) {
 		t.res.Body = originbody.ReadCloser{Reader: t.body, Closer: t.res.Body} // with the bytes that sniff has read
 		return false
 	}

@@ -25,13 +25,14 @@ func TestPlaylistIsDetectedByTypeOrContent(t *testing.T) {
 		t.Helper()
 		forEachPlayer(t, func(t bubble) {
 			r := startCache(t, serveText(text, append(headers, "Cache-Control", "no-cache")...))
-			for range 5 {
-				r.expect(r.get(path, "Accept-Encoding", "gzip"), 200, "*", "")
+			r.expect(r.do("GET", path, "Accept-Encoding", "gzip"), 200, "*", "stored") // a personal fill
+			for i := range 5 {
+				r.expect(r.getAs(i, path, "Accept-Encoding", "gzip"), 200, "*", "")
 			}
-			r.expectOriginRequests(path, 1)
+			r.expectOriginRequests(path, 1+1)
 			time.Sleep(3 * time.Second)
 			r.get(path)
-			r.expectOriginRequests(path, 2)
+			r.expectOriginRequests(path, 1+2)
 		})
 	}
 	f("/live/7/playlist", hls, "Content-Type", "application/vnd.apple.mpegurl")
@@ -55,7 +56,7 @@ func TestUndecodablePlaylistIsRefetched(t *testing.T) {
 			}
 			serveText(text, "Content-Type", "application/vnd.apple.mpegurl", "Cache-Control", "no-cache",
 				"Content-Encoding", coding, "Vary", "Accept-Encoding")(w, req)
-		})
+		}).withoutViewer()
 		for range 5 {
 			if got := r.get("/live/7/playlist", "Accept-Encoding",
 				"gzip, br"); !strings.HasPrefix(got.body, "#EXTM3U") || got.Header.Get("Content-Encoding") != "" {
@@ -115,7 +116,7 @@ func TestBlockingReloadOfAnyName(t *testing.T) {
 		var parts atomic.Int64
 		parts.Store(5)
 		wake := sync.NewCond(&sync.Mutex{})
-		r := startCache(t, lowLatencyOrigin(&parts, wake), func(o *Options) { o.Prefetch = 0 })
+		r := startCache(t, lowLatencyOrigin(&parts, wake), func(o *Options) { o.Prefetch = 0 }).withoutViewer()
 		r.get("/live/ll.php")
 		time.AfterFunc(time.Second, func() {
 			wake.L.Lock()

@@ -51,6 +51,7 @@ func TestPrivateFilesCostFewExtraRequests(t *testing.T) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveToAddresses(map[bool]string{true: "private", false: "max-age=60"}[req.URL.Path < "/x"])(w, req)
 		})
+		r.viewer = "192.0.2.1"
 		for n := range 20 {
 			r.get(fmt.Sprintf("/%d.ts", n))
 		}

@@ -24,7 +24,9 @@ type fillRequest struct {
 	byteRange  live.RangeRequest
 	trace      *outcome.Trace // of the viewer's request; may be nil
 
-	isBackground bool // it is a prefetch, or warms the cache
+	viewerRange  http.Header // see rangeOf
+	awaitsOthers bool        // see coldDocument
+	isBackground bool        // it is a prefetch, or warms the cache
 }
 
 // hasMediaRules reports whether the HLS and DASH rules apply to a class.
@@ -74,7 +76,7 @@ func (c *Cache) newRefetchRequest(m *objectMetadata) *fillRequest {
 
 // canValidate reports whether this request may revalidate the cached object for all its viewers.
 func (a *fillRequest) canValidate(m *objectMetadata) bool {
-	return a.CanValidate(m.Vary, m.Verdict.Shared)
+	return a.IsPersonalFill() == m.isPersonal() && a.CanValidate(m.Vary, m.Verdict.Shared)
 }
 
 // isSatisfiedBy reports whether o, the result of a fill, may be served to this viewer.

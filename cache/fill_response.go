@@ -57,6 +57,8 @@ func (t *fillResponse) handle() {
 		t.handleComplete()
 	case (code == http.StatusOK || code == http.StatusPartialContent) && t.isUnchanged():
 		t.handleNotModified()
+	case code == http.StatusPartialContent && t.hasOwnRange:
+		t.handleOwnRange()
 	case code == http.StatusPartialContent && t.slice == nil:
 		t.handleUnrequestedPartial()
 	case code == http.StatusPartialContent:
@@ -123,6 +125,9 @@ func (t *fillResponse) handleNotModified() {
 		// record that the playlist was fetched and has not advanced
 		t.c.onPlaylist(o, t.c.live.Streams.Lookup(m.streamName()), nil)
 	}
+	if !m.Verdict.Store && m.isPersonal() { // its viewer would otherwise repeat the request
+		proxy.Sleep(t.c.background.ctx, store.OrphanTimeout)
+	}
 }
 
 // handleComplete handles a response that carries the whole representation or a listed range, including error responses.
@@ -144,10 +149,12 @@ func (t *fillResponse) handleComplete() {
 	if t.isHalfWritten(m) && t.serveStale(true) || t.keepNewerPlaylist(m) {
 		return
 	}
-	if t.finishIfPersonal(m) || !m.Verdict.Store && t.bypassIfForEdge() {
-		return
-	}
-	if t.wouldDisplaceFile() || !t.store(m) {
+	switch {
+	case t.finishIfPersonal(m):
+	case t.request.IsDocument:
+		t.storeDocument(m)
+	case !m.Verdict.Store && t.bypassIfForEdge():
+	case t.wouldDisplaceFile() || !t.store(m):
 		t.handToLeader()
 	}
 }
@@ -308,6 +315,7 @@ func (h *leaderResponseBody) Close() error {
 func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	m.Audience = t.traitsOf(m)
 	o := newObject(t.c.store, m)
+	o.hasSeveralClients.Store(b.Partial || t.request.IsDocument && !m.isPersonal())
 	b.Begin(&o.Object)
 	t.incoming = b
 	if t.data != nil { // a buffered playlist is published complete

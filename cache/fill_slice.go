@@ -30,19 +30,21 @@ type sliceRequest struct {
 	client   netip.Addr        // of the viewer that needs them, if the origin may check it
 	trace    *outcome.Trace    // of that viewer's request
 	claim    *credential.Claim // likewise; may be nil
+	referer  []string          // likewise, for a personal copy
 	from, to int64
 }
 
 // sliceRequest returns the request for missing bytes that this viewer needs. It has the viewer's own unkeyed
 // parameters, because those of m may hold a token that has expired, and are lost when m is written to disk.
 func (v *viewerRequest) sliceRequest(m *objectMetadata) sliceRequest {
-	if m.Key == v.key.ID && m.Query != v.key.Query {
+	if m.Key == v.key.ID && m.Query != v.key.Query && !m.isPersonal() {
 		own := *m
 		own.Query = v.key.Query
 		m = &own
 	}
 	return sliceRequest{
 		meta: m, client: sharing.ClientOf(v.req), trace: outcome.TraceOf(v.req.Context()), claim: v.claim,
+		referer: v.req.Header["Referer"],
 	}
 }
 
@@ -59,7 +61,9 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 // fetcherFor returns a function that sends own with other ranges.
 func (c *Cache) fetcherFor(own sliceRequest) store.SliceFetcher {
 	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
-		return c.readRange(ctx, sliceRequest{own.meta, own.client, own.trace, own.claim, from, to}, read)
+		r := own
+		r.from, r.to = from, to
+		return c.readRange(ctx, r, read)
 	}
 }
 
@@ -79,6 +83,9 @@ func (c *Cache) readRange(
 func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.RangeReader {
 	m, a := r.meta, c.newRefetchRequest(r.meta)
 	a.Client, a.trace = r.client, r.trace
+	if m.isPersonal() && r.referer != nil {
+		a.Header["Referer"] = r.referer
+	}
 	if r.claim != nil {
 		a.Request = r.claim.WithCredentials().Request()
 	}
@@ -160,6 +167,7 @@ func (t *fillResponse) handleSlice() {
 	t.setVerdict(m, http.StatusOK, t.res.Header) // it applies to the whole object
 	t.checkStorable(m)
 	m.Status, m.Size = http.StatusOK, size
+	m.Header.Set("Accept-Ranges", "bytes") // nginx omits it from a 206
 	m.Sliced = t.canRefetch(m)
 	if whole := size >= 0 && s.To-s.From == size; !m.Verdict.Store || size < 0 || !m.Sliced && !whole {
 		// The slice cannot be combined with others, or the object is still growing (RFC 8673).

@@ -71,6 +71,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 			return nil, err
 		}
 		v.learnFromOwn(res)
+		if v.document != notDocument {
+			c.learnFromKey(v.key, req, res)
+		}
 	} else {
 		req.URL.RawQuery = v.key.Query // for the rest of a partial response
 		if req.Body != nil {

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -26,6 +27,7 @@ type testCache struct {
 	origin *testOrigin
 	edge   *httptest.Server
 	client *http.Client // connects to edge
+	viewer string       // the address of a request without clientHeader
 }
 
 // A bubble is a test that runs in a synctest bubble, with a fake clock.
@@ -96,13 +98,19 @@ func startCacheWith(
 		serve(w, r)
 	})
 	t.Cleanup(o.Close)
-	r := &testCache{t: t, origin: o, wrap: wrap}
+	r := &testCache{t: t, origin: o, wrap: wrap, viewer: "203.0.113.1"}
 	r.start(change...)
 	return r
 }
 
 // clientHeader gives a request to a testCache the IPv4 address of a viewer.
 const clientHeader = "Test-Client"
+
+// withoutViewer makes requests the edge's own, whose first fill is shared whatever its name.
+func (r *testCache) withoutViewer() *testCache {
+	r.viewer = ""
+	return r
+}
 
 func testOptions() Options {
 	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "popularity", Media: mediaAware, Prefetch: 1,
@@ -133,7 +141,7 @@ func (r *testCache) start(change ...func(*Options)) {
 	stop := proxytest.Background(t, c.Run)
 	edge, to := startServer(t, func(w http.ResponseWriter, req *http.Request) {
 		v := &proxy.Viewer{Protocol: "http", Path: req.URL.Path}
-		v.Addr, _ = netip.ParseAddrPort(req.Header.Get(clientHeader) + ":1")
+		v.Addr, _ = netip.ParseAddrPort(cmp.Or(req.Header.Get(clientHeader), r.viewer) + ":1")
 		v.Peer = req.Header["Weir-Peer"] != nil
 		req.Header.Del(clientHeader)
 		c.ServeHTTP(w, req.WithContext(proxy.WithViewer(req.Context(), v)))

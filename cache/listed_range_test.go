@@ -136,7 +136,7 @@ func TestListedRangesThroughPeer(t *testing.T) {
 			owner := startCache(t, o.ServeHTTP)
 			owner.env.Peers = &fakeOwner{proxy.Alone, []string{"cache:/v/manifest"}}
 			record := func(u proxy.Upstream) proxy.Upstream { k.Upstream = u; return k }
-			o.follow(t, startCacheWith(t, record, owner.servePeer), owner)
+			o.follow(t, startCacheWith(t, record, owner.servePeer).withoutViewer(), owner)
 			for _, key := range k.take() {
 				if key != "cache:/v/manifest" {
 					t.Errorf("a fill went to the owner of %q", key)

@@ -9,6 +9,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
+	"weir/proxy"
 	"weir/proxy/playlist"
 )
 
@@ -18,7 +19,8 @@ type lookupRequest struct {
 	path       string // canonical
 	options    pathOptions
 	directives rules.RequestDirectives
-	req        *http.Request // nil on the fast path, where headers are not parsed
+	req        *http.Request      // nil on the fast path, where headers are not parsed
+	fast       *proxy.FastRequest // nil elsewhere
 }
 
 // A lookupResult is the cached object for a request, and how it may be used.
@@ -97,10 +99,19 @@ func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *object
 		}
 		o, m = all[0], all[0].meta.Load()
 	}
-	if len(m.Vary) > 0 {
+	if len(m.Vary) > 0 && !m.isCopyFor(q.fast) {
 		return nil, nil
 	}
 	return o, m
+}
+
+// isCopyFor reports whether the object is the viewer's personal copy, and varies by nothing else.
+func (m *objectMetadata) isCopyFor(p *proxy.FastRequest) bool {
+	if len(m.Vary) > 1 || !m.isPersonal() {
+		return false
+	}
+	id := sharing.ViewerID(p.Viewer.Addr.Addr(), p.Query, p.Referer)
+	return string(id[:]) == m.Asks.Get(sharing.ViewerHeader)
 }
 
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
@@ -197,7 +208,7 @@ func (v *viewerRequest) canStandIn(f *lookupResult, d rules.RequestDirectives, n
 	isMedia := m.Status == http.StatusOK && v.c.hasMediaRules(m.Class) && !m.Class.IsLive()
 	// A purge or a restart of the stream leaves no lifetime, and a file that may have been incomplete gets a short one.
 	isTrusted := m.Verdict.Fresh > live.MinCompleteAge || m.Verdict.Fresh > 0 && m.Verdict.Explicit
-	if !isMedia || !isTrusted || m.needsVerdict(now) {
+	if !isMedia || !isTrusted || !v.mayContinue(m, now) {
 		return false
 	}
 	u := f.object.Usage()
@@ -209,11 +220,12 @@ func (c *Cache) noteSilence() { c.silentUntil.Store(time.Now().Add(silenceTTL).U
 // isUpstreamSilent reports whether a request has recently waited staleWait in vain, with no response since.
 func (c *Cache) isUpstreamSilent(now time.Time) bool { return now.UnixNano() < c.silentUntil.Load() }
 
-// noteRefusal keeps the cached object from standing in once the origin has withheld it from any viewer. An origin that
-// takes longer than staleWait to refuse would otherwise never be obeyed.
+// noteRefusal keeps the cached object from standing in once the origin has withheld it from any viewer, and ends the
+// verdict on the fill's leader. An origin that takes longer than staleWait to refuse would otherwise never be obeyed.
 func (f *cacheFill) noteRefusal(res *http.Response) {
 	isFile := res.StatusCode < http.StatusMultipleChoices && !sharing.IsHTML(res.Header)
 	if f.cached != nil && !isFile && res.StatusCode != http.StatusNotModified && !sharing.IsFailure(res) {
 		f.cached.wasRefused.Store(true)
+		f.c.verdicts.Revoke(f.cached.meta.Load().viewerAt(f.request.Client))
 	}
 }

@@ -40,6 +40,7 @@ type objectMetadata struct {
 	SetsCookie   bool   `json:",omitempty"` // of a manifest; see lacksCookie
 	HasKeys      bool   `json:",omitempty"` // of a playlist; see listsOpenFiles
 	HasRuleTTL   bool   `json:",omitempty"` // the option ttl has set the lifetime; see path_rules.go
+	IgnoresQuery bool   `json:",omitempty"` // see testQuery
 
 	Accepted time.Time `json:",omitzero"` // when the origin last accepted the credentials; see verdict.go
 

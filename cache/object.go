@@ -2,6 +2,7 @@ package cache
 
 import (
 	"net/http"
+	"net/netip"
 	"sync/atomic"
 
 	"weir/cache/internal/sharing"
@@ -21,6 +22,11 @@ type object struct {
 	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.
 	mayBeUnparsed atomic.Bool
 	wasRefused    atomic.Bool // see noteRefusal
+
+	// These are kept for an object that depends on a credential; see noteAccepted.
+	firstClient       atomic.Pointer[netip.Addr]
+	hasSeveralClients atomic.Bool
+	isQueryTested     atomic.Bool
 }
 
 func newObject(s *storage, m *objectMetadata) *object {
@@ -62,7 +68,7 @@ func (o *object) Durable() bool {
 	m := o.meta.Load()
 	isLive := m.Class == media.LivePlaylist || m.Class == media.LiveMPD
 	isFile := m.Status == http.StatusOK && sharing.DenialOf(m.Class, m.Status, m.Header) == sharing.NotDenied
-	dependsOnQuery := m.SharedID != "" || m.NeedsQuery
+	dependsOnQuery := m.SharedID != "" || m.NeedsQuery || m.checkedQuery() != m.keyedQuery()
 	return isFile && !m.hasCredentials() && !dependsOnQuery && !isLive && o.Lasting()
 }
 

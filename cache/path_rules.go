@@ -118,7 +118,7 @@ func (t *fillResponse) setRuleVerdict(m *objectMetadata, ttl time.Duration, orig
 // isForOtherQuery reports whether m may be the origin's reaction to unkeyed parameters that differ from those of k,
 // such as the denial of an expired token or a redirect that adds a session ID.
 func (c *Cache) isForOtherQuery(k keys.Key, m *objectMetadata) bool {
-	if k.Query == m.Query || m.Key != k.ID {
+	if k.Query == m.Query || m.Key != k.ID || m.isPersonal() {
 		return false
 	}
 	isRedirectOrRefusal := m.Status >= http.StatusMultipleChoices && m.Status < http.StatusInternalServerError

@@ -54,6 +54,22 @@ func (c *Cache) lacksCookie(m *objectMetadata) bool {
 	return m.SetsCookie && c.sharing.MayNeedCookie(m.key(), keys.PathOf(m.Path))
 }
 
+// learnFromKey finds out from a document's response whether a key needs the cookie of its playlist. The test is a HEAD
+// request that follows the viewer's own, so it cannot use up a URL that works once.
+func (c *Cache) learnFromKey(k keys.Key, req *http.Request, res *http.Response) {
+	if !c.sharing.LearnFromKey(k, req, res) {
+		return
+	}
+	test := req.Clone(c.background.ctx)
+	test.Method = http.MethodHead
+	delete(test.Header, "Cookie")
+	c.background.spawn(func() {
+		if res, err := c.fetchHeader(test); err == nil {
+			c.sharing.LearnFromKey(k, test, res)
+		}
+	})
+}
+
 func (m *objectMetadata) sharedWith(k keys.Key, query string) sharing.SharedManifest {
 	if m.Query == m.keyedQuery() { // the fill has had no unkeyed parameters either
 		_, k.Query, _ = strings.Cut(k.ID, "?")
@@ -64,7 +80,8 @@ func (m *objectMetadata) sharedWith(k keys.Key, query string) sharing.SharedMani
 // mayLackTokens reports whether m is a manifest into which the origin may have put tokens of the query, had it got
 // them. k is the key of that query.
 func (c *Cache) mayLackTokens(m *objectMetadata, k keys.Key, query string) bool {
-	if query == "" || !m.Class.IsManifest() || m.Status != http.StatusOK {
+	isSharedManifest := m.Class.IsManifest() && m.Status == http.StatusOK && !m.isPersonal()
+	if query == "" || !isSharedManifest {
 		return false
 	}
 	return !c.sharing.IgnoresTokens(m.sharedWith(k, query))

@@ -134,3 +134,38 @@ func TestSegmentRenewsTheCookieThatItNeeds(t *testing.T) {
 		}
 	})
 }
+
+func TestEncryptedPlaylistIsSharedIfItsKeyNeedsNoCookie(t *testing.T) {
+	for _, c := range []struct {
+		isKeyOpen bool
+		headers   []string
+	}{{true, nil}, {true, []string{"Cookie", "id=good"}}, {false, []string{"Cookie", "id=good"}}} {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				w.Header().Set("Set-Cookie", "id=good")
+				switch {
+				case req.URL.Path == "/v/i.m3u8":
+					serveText(numberedPlaylist(1, "#EXT-X-KEY:METHOD=AES-128,URI=\"/keys/1\"\n"))(w, req)
+				case req.URL.Path == "/keys/1" && !c.isKeyOpen && !isGood(req):
+					w.WriteHeader(http.StatusForbidden)
+				default:
+					serveText("media")(w, req)
+				}
+			})
+			expectShared := func(want bool) {
+				t.Helper()
+				pass(time.Minute)
+				r.getAs(1, "/v/i.m3u8")
+				got := r.getAs(2, "/v/i.m3u8").Header
+				if isHit := strings.Contains(got.Get("Cache-Status"), "; hit"); isHit != want {
+					t.Errorf("%+v: got %v", c, got)
+				}
+			}
+			expectShared(false)
+			r.watch("/v/N.ts", "")
+			expectShared(false)
+			r.expect(r.get("/keys/1", c.headers...), 200, "media", "")
+			expectShared(c.isKeyOpen)
+		})
+	}
+}

@@ -117,7 +117,7 @@ func TestRangeOfLongPlaylist(t *testing.T) {
 		for spec, want := range ranges {
 			inBubble(t, func(t bubble) {
 				serve := serveText(text, "Content-Type", kind, "Etag", `"a"`, "Cache-Control", "max-age=60")
-				r := startCache(t, withRanges(serve), func(o *Options) { o.Slice = 256 << 10 })
+				r := startCache(t, withRanges(serve), func(o *Options) { o.Slice = 256 << 10 }).withoutViewer()
 				r.expect(r.get(path, "Range", "bytes="+spec), 206, want, "stored")
 				r.expect(r.get(path), 200, text, "hit; ttl=1")
 			})

@@ -46,6 +46,9 @@ type viewerRequest struct {
 	hasAwaitedProbe bool
 	hasLedFailure   bool // see sharing.Memory.MayNeedOwn
 
+	document     documentMode
+	needsOwnFill bool // a shared fill of the document has been in vain
+
 	claim        *credential.Claim // nil unless the option credential applies
 	refusedFills int
 }
@@ -96,9 +99,13 @@ func (v *viewerRequest) serveGet() {
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
 		return
 	}
+	delete(h, sharing.ViewerHeader)
 	switch q.options.effectOn(v.req) {
 	case noEffect:
 		delete(h, sharing.CheckedHeader)
+		if v.asksForDocument(&q) {
+			v.beginDocument()
+		}
 	case proxiedForViewer:
 		v.forward("bypass", nil)
 		return
@@ -118,6 +125,9 @@ func (v *viewerRequest) serveGet() {
 func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	c, now := v.c, time.Now()
 	q.key = v.key
+	if v.document != notDocument {
+		return v.tryServeDocument(q, now)
+	}
 	f := c.lookup(q, now)
 	if c.hasMediaRules(media.Segment) {
 		v.byteRange = c.live.RangeRequestOf(v.sharedKey.ID, v.req)
@@ -135,7 +145,7 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 			return next == probeServed
 		}
 	}
-	if o == nil && c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(v.req.Context()) {
+	if o == nil && c.awaitDiskScan(v.req) {
 		return false
 	}
 	if o != nil && c.isOngoingBroadcast(o, m, now) {
@@ -164,14 +174,25 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	case v.rejectPastEnd(now):
 		return true
 	}
-	why := forwardReason(o, m, c.store.table.variants(q.key.ID))
+	return v.serveFromOrigin(&f, d, now)
+}
+
+// awaitDiskScan reports whether a miss has waited for the scan at startup.
+func (c *Cache) awaitDiskScan(req *http.Request) bool {
+	return c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(req.Context())
+}
+
+// serveFromOrigin is tryServe for a request that is no hit.
+func (v *viewerRequest) serveFromOrigin(f *lookupResult, d rules.RequestDirectives, now time.Time) (served bool) {
+	c, o, m := v.c, f.object, f.meta
+	why := forwardReason(o, m, c.store.table.variants(v.key.ID))
 	isUncacheable := f.uncacheableUntil.After(now) || o == nil && v.isPresumedPrivate()
 	if reason := v.bypassReason(o, d, isUncacheable, why); reason != "" {
 		v.forward(reason, nil)
 		return true
 	}
 	switch {
-	case !v.canStandIn(&f, d, now):
+	case !v.canStandIn(f, d, now):
 		return v.serveMiss(o, m, why, nil)
 	case v.hasWaited || c.isUpstreamSilent(now):
 		return v.serveHit(o, m, rules.StaleWhileRevalidate, now)
@@ -182,6 +203,9 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 // isPresumedPrivate reports whether earlier fills suggest that the response would be for this viewer only.
 func (v *viewerRequest) isPresumedPrivate() bool {
 	known, path := v.c.sharing, v.req.URL.Path
+	if v.document != notDocument {
+		return false
+	}
 	if v.claim != nil {
 		return known.IsUnstorable(v.key, path)
 	}
@@ -239,6 +263,7 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 		v.forwardOwn(a)
 		return true
 	}
+	a.viewerRange = rangeOf(v.req)
 	f, first := c.joinFill(a, v.req.Header, o, m, c.firstSlice(v.req, o, a), &v.attempts)
 	if f == nil {
 		return false
@@ -339,8 +364,15 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 func (v *viewerRequest) servePrivate(res *http.Response) {
 	defer res.Body.Close() //nolint:errcheck // the fill waits for this
 	// Closing the body ends the fill, which unblocks a read from an idle origin.
-	stop := context.AfterFunc(v.req.Context(), func() { _ = res.Body.Close() })
+	body := res.Body
+	stop := context.AfterFunc(v.req.Context(), func() { _ = body.Close() })
 	defer stop()
+	isUnmodified := rules.EvaluatePreconditions(v.req.Header, res.Header) == rules.NotModified
+	if res.StatusCode == http.StatusOK && isUnmodified { // the fill has had no preconditions
+		res = &http.Response{
+			StatusCode: http.StatusNotModified, Header: res.Header, Body: http.NoBody, ProtoMajor: 1, ProtoMinor: 1,
+		}
+	}
 	v.forward(v.status.fwd, res)
 }
 
@@ -348,7 +380,7 @@ func (v *viewerRequest) servePrivate(res *http.Response) {
 // fill requested different bytes.
 func (v *viewerRequest) isWrongRange(f *cacheFill, res *http.Response) bool {
 	switch {
-	case v.req.Header["Range"] == nil:
+	case v.req.Header["Range"] == nil, f.hasOwnRange:
 		return false
 	// the fill requested the whole object, because the viewer has credentials
 	case res.StatusCode == http.StatusOK && f.slice == nil:
@@ -421,6 +453,9 @@ func (v *viewerRequest) sendEarlyHints(hint http.Header) {
 
 // fillRequest returns the request for the object that the latest lookup was for.
 func (v *viewerRequest) fillRequest() *fillRequest {
+	if v.document != notDocument {
+		return v.documentRequest()
+	}
 	a := v.c.newFillRequest(v.req)
 	a.Key, a.HasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
 	a.isBackground = v.isWarming()

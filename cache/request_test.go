@@ -118,8 +118,8 @@ func TestNotStored(t *testing.T) {
 		together := make(chan struct{}) // closed when all five requests of the second round have arrived
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			switch at.Add(1) {
-			case 1, 2, 3, 4, 5, 6: // the first is the edge's own
-			case 11:
+			case 1, 2, 3, 4, 5:
+			case 10:
 				close(together)
 			default:
 				select {
@@ -150,7 +150,7 @@ func TestNotStored(t *testing.T) {
 		}
 		round()
 		round()
-		r.expectOriginRequests("", 11)
+		r.expectOriginRequests("", 10)
 	})
 }
 

@@ -45,7 +45,7 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 		v.fail(&proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
 		return true
 	}
-	v.c.noteAccepted(m, v.addr(), now)
+	v.c.noteAccepted(o, m, v.addr(), now)
 	if v.c.hasMediaRules(m.Class) {
 		v.grant = v.grantFor(m.Status, m.CORSBySite)
 	}
@@ -85,6 +85,10 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 		return o.HasGap(s.From, s.To)
 	}) {
 		v.respondError(http.StatusGatewayTimeout, "Not Cached")
+		return true
+	}
+	if v.wouldSliceOwnLink(&b, m) && !v.isOnlyIfCached() {
+		v.forward("partial", nil)
 		return true
 	}
 	return v.send(m, &b, now)

@@ -128,7 +128,7 @@ func TestLifetimes(t *testing.T) {
 		f("/smaxage.txt", "1", "; hit")
 		f("/heuristic.txt", "1", "; hit")
 		f("/nothing.txt", "2", "fwd=")
-		f("/star.txt", "3", "fwd=") // the first response was the edge's own
+		f("/star.txt", "2", "fwd=")
 		if r.get("/cdn.txt").Header.Get("CDN-Cache-Control") == "" {
 			t.Error("CDN-Cache-Control does not go downstream")
 		}

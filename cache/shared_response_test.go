@@ -146,6 +146,7 @@ func TestUnkeyedHeadersCannotPoisonCache(t *testing.T) {
 			"X-Method-Override", "DELETE",
 			"X-Rewrite-URL", "/evil", "X-Forwarded-Scheme", "http", "X-Forwarded-Prefix", "/evil", "Forwarded",
 			"for=evil", "X-Real-IP", "6.6.6.6"}
+		r.expect(r.getAs(1, "/a.json", poison...), 200, "X-Forwarded-For ", "stored")
 		r.expect(r.get("/a.json", poison...), 200, "", "stored")
 		r.expect(r.get("/a.ts", append(poison, "X-Api-Version", "1", "X-Anything", "else")...), 200, "", "stored")
 		r.expect(r.get("/a.m3u8", append(poison, "X-Anything", "else")...), 200, "", "stored")

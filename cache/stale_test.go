@@ -97,7 +97,7 @@ func TestStaleObjectsThatWaitForTheOrigin(t *testing.T) {
 		"past stale-if-error":       {"/1.ts", "max-age=5, stale-if-error=5", nil},
 		"not media":                 {"/a.pdf", "max-age=5", nil},
 		"reload":                    {"/1.ts", "max-age=5", []string{"Cache-Control", "no-cache"}},
-		"verdict lapses in waiting": {"/1.ts?X-Amz-Signature=a", "max-age=5", nil},
+		"verdict lapses in waiting": {"/1.ts?X-Amz-Signature=a", "max-age=5", []string{clientHeader, "192.0.2.2"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {

@@ -206,7 +206,7 @@ func (t *objectTable) insert(o *object, f *cacheFill) {
 	t.update(m.Key, func(e *tableEntry) {
 		objects := []*object{o}
 		for _, old := range e.objects {
-			if old != o && old.meta.Load().Variant == m.Variant && slices.Equal(old.meta.Load().Vary, m.Vary) {
+			if old != o && m.replaces(old.meta.Load()) {
 				replaced = append(replaced, old)
 			} else if old != o {
 				objects = append(objects, old)
@@ -222,6 +222,14 @@ func (t *objectTable) insert(o *object, f *cacheFill) {
 	for _, old := range replaced {
 		old.Invalidate()
 	}
+}
+
+// replaces reports whether old is the same variant, or a personal copy of what all viewers now share.
+func (m *objectMetadata) replaces(old *objectMetadata) bool {
+	if old.isPersonal() && !m.isPersonal() {
+		return m.provesStorable()
+	}
+	return old.Variant == m.Variant && slices.Equal(old.Vary, m.Vary)
 }
 
 // maxVariants bounds the variants of one key, because Vary on a header that differs in every request would fill the

@@ -25,20 +25,31 @@ func (m *objectMetadata) keyedQuery() string {
 	return query
 }
 
-// isChecked reports whether the origin may have served the object only because of a credential in its key or variant,
-// and neither the origin nor a rule has waived further checks.
-func (m *objectMetadata) isChecked() bool {
+// checkedQuery returns the parameters that a viewer must have to get the object.
+func (m *objectMetadata) checkedQuery() string {
+	if m.isPersonal() {
+		return m.Query
+	}
+	return m.keyedQuery()
+}
+
+// dependsOnCredential reports whether the origin may have served the object only because of a credential in its key or
+// variant, and no rule says otherwise.
+func (m *objectMetadata) dependsOnCredential() bool {
 	if m.Query == "" && len(m.Vary) == 0 { // the common case
 		return false
 	}
 	if slices.Contains(m.Vary, sharing.CheckedHeader) { // each viewer has a verdict of its own
 		return false
 	}
-	if m.Verdict.Shared || m.HasRuleTTL || m.Status >= http.StatusBadRequest {
+	if m.IgnoresQuery || m.HasRuleTTL || m.Status >= http.StatusBadRequest {
 		return false
 	}
-	return slices.ContainsFunc(m.Vary, sharing.IsCredential) || sharing.MayHaveCredential(m.keyedQuery())
+	return slices.ContainsFunc(m.Vary, sharing.IsCredential) || sharing.MayHaveCredential(m.checkedQuery())
 }
+
+// isChecked reports whether the object depends on a credential, and the origin has not waived further checks.
+func (m *objectMetadata) isChecked() bool { return !m.Verdict.Shared && m.dependsOnCredential() }
 
 // verdictLeft returns how long the verdict on a checked object still admits requests.
 func (m *objectMetadata) verdictLeft(now time.Time) time.Duration {
@@ -97,10 +108,49 @@ func (m *objectMetadata) viewerAt(addr netip.Addr) verdict.Key {
 	return verdict.Key{Addr: addr, Credentials: credentials, Scope: "host " + m.key().Host()}
 }
 
-// noteAccepted records that the viewer at addr is served from m.
-func (c *Cache) noteAccepted(m *objectMetadata, addr netip.Addr, now time.Time) {
-	if m.isChecked() {
-		c.verdicts.Accept(m.viewerAt(addr), now)
+// noteAccepted records that the viewer at addr is served from o.
+func (c *Cache) noteAccepted(o *object, m *objectMetadata, addr netip.Addr, now time.Time) {
+	if !m.dependsOnCredential() {
+		return
+	}
+	if first := o.firstClient.Load(); first == nil {
+		o.firstClient.Store(new(addr))
+	} else if *first != addr && !o.hasSeveralClients.Load() {
+		o.hasSeveralClients.Store(true)
+	}
+	if m.Verdict.Shared {
+		return
+	}
+	c.verdicts.Accept(m.viewerAt(addr), now)
+	if o.hasSeveralClients.Load() && !o.isQueryTested.Swap(true) && m.mayIgnoreQuery() {
+		c.background.spawn(func() { c.testQuery(o, addr) })
+	}
+}
+
+// mayIgnoreQuery reports whether testQuery can succeed, and is worth a request. A live stream ends with its origin.
+func (m *objectMetadata) mayIgnoreQuery() bool {
+	isProtected := m.SharedID != "" || slices.ContainsFunc(m.Vary, sharing.IsCredential)
+	isFile := m.Status == http.StatusOK && rules.StrongValidator(m.Header) != ""
+	return isFile && !isProtected && !m.Audience.IsLive
+}
+
+// testQuery requests a file without its query. If the origin has the same file there, the query is no credential but a
+// cache buster or the like, and the object needs no more verdicts.
+func (c *Cache) testQuery(o *object, viewer netip.Addr) {
+	m := o.meta.Load()
+	a := c.newRefetchRequest(m)
+	a.Key = c.keys.From(a.Key.Host(), m.Path, "")
+	req := a.httpRequest(c.background.ctx)
+	req.Method = http.MethodHead
+	if !m.isMedia() {
+		sharing.SetClient(req.Header, viewer)
+	}
+	res, err := c.fetchHeader(req)
+	if err != nil || res.StatusCode != http.StatusOK || sharing.ForbidsSharing(m.Class, res) {
+		return
+	}
+	if res.ContentLength == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {
+		o.update(func(m *objectMetadata) { m.IgnoresQuery = true })
 	}
 }
 

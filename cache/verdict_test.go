@@ -140,3 +140,67 @@ func TestVerdictAgesAcrossEdges(t *testing.T) {
 		lower.expect(lower.get("/1.ts?key=good"), 403, "", "")
 	})
 }
+
+func TestQueryThatTheOriginIgnoresNeedsNoVerdict(t *testing.T) {
+	for name, c := range map[string]struct {
+		withoutQuery http.HandlerFunc
+		want         int
+	}{
+		"same file":  {serveText("media", "Etag", `"a"`), 200},
+		"other ETag": {serveText("media", "Etag", `"b"`), 503},
+		"weak ETag":  {serveText("media", "Etag", `W/"a"`), 503},
+		"other size": {serveText("preview", "Etag", `"a"`), 503},
+		"private":    {serveText("media", "Etag", `"a"`, "Cache-Control", "private"), 503},
+		"refused":    {echoViewer(http.StatusForbidden), 503},
+	} {
+		for path, fills := range map[string]int{"/a.mp4": 1, "/a.css": 2} {
+			t.Run(name+path, func(t *testing.T) {
+				inBubble(t, func(t bubble) {
+					o := newCheckingOrigin("Etag", `"a"`, "Cache-Control", "max-age=86400")
+					r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+						if req.URL.RawQuery == "" {
+							c.withoutQuery(w, req)
+							return
+						}
+						o.serve(w, req)
+					})
+					for _, step := range [][2]int{{1, 1}, {1, 1}, {2, fills + 1}, {3, fills + 1}} {
+						r.getAs(step[0], path+"?t=good")
+						pass(time.Second)
+						r.expectOriginRequests("", step[1])
+					}
+					o.status.Store(http.StatusServiceUnavailable)
+					pass(verdict.TTL)
+					r.expect(r.getAs(4, path+"?t=good"), c.want, "*", "")
+				})
+			})
+		}
+	}
+}
+
+func TestAcceptedViewerDoesNotWaitForASilentOrigin(t *testing.T) {
+	for status, want := range map[int32]int{http.StatusGatewayTimeout: 200, http.StatusForbidden: 403} {
+		inBubble(t, func(t bubble) {
+			o := newCheckingOrigin("Etag", `"a"`, "Cache-Control", "max-age=86400")
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				if o.status.Load() != http.StatusOK {
+					pass(3 * staleWait)
+				}
+				o.serve(w, req)
+			})
+			r.getAs(1, "/1.ts?key=good")
+			r.getAs(1, "/2.ts?key=good")
+			pass(verdict.TTL)
+			o.status.Store(status)
+			began := time.Now()
+			r.expect(r.getAs(1, "/1.ts?key=good"), 200, "media", "stale")
+			if waited := time.Since(began); waited != staleWait {
+				t.Errorf("the viewer has waited %v", waited)
+			}
+			if r.getAs(2, "/1.ts?key=good").StatusCode == http.StatusOK {
+				t.Error("a new viewer is served")
+			}
+			r.expect(r.getAs(1, "/2.ts?key=good"), want, "*", "") // a slow refusal holds for the other files too
+		})
+	}
+}

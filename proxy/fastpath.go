@@ -27,7 +27,7 @@ type FastRequest struct {
 	Viewer *Viewer // has passed Check
 	Served Stopper // ends a long-lived response; nil if that is not possible
 
-	AcceptEncoding, Origin string // the values of these headers
+	AcceptEncoding, Origin, Referer string // the values of these headers
 }
 
 // RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.

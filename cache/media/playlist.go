@@ -152,6 +152,9 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 	return m
 }
 
+// KeyURIs returns the URIs of EXT-X-KEY that are on the playlist's own host.
+func (m *PlaylistSummary) KeyURIs() []keys.RequestTarget { return m.encryptionKeys }
+
 // Contains reports whether the playlist satisfies a blocking reload for the given media sequence number and part. part
 // is -1 for the whole segment. An ended playlist satisfies every reload.
 func (m *PlaylistSummary) Contains(msn int64, part int) bool {

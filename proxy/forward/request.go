@@ -45,7 +45,11 @@ func isProxyHeader(name string) bool {
 		return false
 	}
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
-	return strings.HasPrefix(name, "x-forwarded-") || name == "forwarded" || name == "x-real-ip" || name == "weir-peer"
+	switch name {
+	case "forwarded", "x-real-ip", "weir-peer", "weir-viewer":
+		return true
+	}
+	return strings.HasPrefix(name, "x-forwarded-")
 }
 
 func setForwarded(h http.Header, req *http.Request) {

@@ -202,7 +202,7 @@ func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	q.viewer.Host = r.host
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
-		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"),
+		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"), Referer: r.get("Referer"),
 	}
 	return q
 }

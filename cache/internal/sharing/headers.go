@@ -17,7 +17,7 @@ var strippedHeaders = []string{
 	"Cache-Control", "Pragma", "Forwarded", "Referer", "Dnt", "Sec-Gpc", "Priority",
 	"Upgrade-Insecure-Requests", "Expect", "Te", "Base-Url", "Client-Ip", "True-Client-Ip", "Front-End-Https",
 	"X-Host", "X-Real-Ip", "X-Client-Ip", "X-Cluster-Client-Ip", "X-Method-Override", "X-Scheme", "X-Url-Scheme",
-	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader,
+	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader, ViewerHeader,
 }
 
 // strippedPrefixes are name prefixes of further stripped headers.

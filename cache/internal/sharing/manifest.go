@@ -49,6 +49,10 @@ type folder struct {
 	withoutCookie int       // segments that were served without one
 	checksUntil   time.Time // a file has needed a viewer's token or cookie
 	sessionsUntil time.Time // a manifest has had URIs for one viewer
+
+	hasKeys     bool // a playlist that sets a cookie is encrypted
+	isKeyOpen   bool // the last request for its key without a cookie was served
+	keyTestedAt time.Time
 }
 
 // maxDepth bounds the folders above a file that are searched for its manifest. Flussonic has six between them.
@@ -103,11 +107,31 @@ func (m *Memory) LearnForManifests(r *Request, res *http.Response, isListed func
 	}
 }
 
-// MayNeedCookie reports whether the segments of a manifest may need the cookie that it sets. Those of load balancers
-// turn out not to matter.
+// MayNeedCookie reports whether the segments or keys of a manifest may need the cookie that it sets. Those of load
+// balancers turn out not to matter.
 func (m *Memory) MayNeedCookie(k keys.Key, name string) bool {
 	f, _ := m.folders.Get(folderName(k, name))
-	return f.withoutCookie < MinRun || time.Now().Before(f.checksUntil)
+	return f.withoutCookie < MinRun || f.hasKeys && !f.isKeyOpen || time.Now().Before(f.checksUntil)
+}
+
+// LearnFromKey records the response to a request, if that is for the key of a playlist that sets a cookie. Most players
+// return that cookie. It then reports whether the caller should repeat the request without it.
+func (m *Memory) LearnFromKey(k keys.Key, req *http.Request, res *http.Response) (needsTest bool) {
+	name, isKey := m.keyFolders.Get(k.Host() + req.URL.Path)
+	if !isKey || IsFailure(res) {
+		return false
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	f, _ := m.folders.Get(name)
+	isServed := IsFile(res) || res.StatusCode == http.StatusNotModified
+	if req.Header["Cookie"] == nil {
+		f.isKeyOpen = isServed
+	} else if isServed && !f.isKeyOpen && time.Since(f.keyTestedAt) >= personalTTL {
+		f.keyTestedAt, needsTest = time.Now(), true
+	}
+	m.folders.Add(name, f)
+	return needsTest
 }
 
 // NoteURIs records a media playlist that was requested with a credential, and lists segments with one.
@@ -173,10 +197,16 @@ func (m *Memory) AudienceOf(r *Request, got Manifest) Audience {
 		} else if last.audience == Undecided {
 			f.sessionsUntil = time.Time{}
 		}
-		if now.setsCookie && (r.hasCredential() || bytes.Contains(got.Text, []byte("#EXT-X-KEY"))) {
+		if now.setsCookie && r.hasCredential() {
 			f.checksUntil = now.at.Add(GroupTTL)
 		}
+		if now.setsCookie && bytes.Contains(got.Text, []byte("#EXT-X-KEY")) {
+			f.hasKeys = true
+		}
 	})
+	if uris := got.Summary.KeyURIs(); now.setsCookie && len(uris) > 0 { // the first may be that of a preview
+		m.keyFolders.Add(r.Key.Host()+keys.PathOf(uris[len(uris)-1].Path), folderName(r.Key, r.Path))
+	}
 	if now.setsCookie && m.MayNeedCookie(r.Key, r.Path) {
 		now.audience = OneViewer
 	}

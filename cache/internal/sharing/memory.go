@@ -100,6 +100,7 @@ type Memory struct {
 
 	manifests   *hashlru.Map[string, manifestRecord] // by keys.Key.Stream
 	folders     *hashlru.Map[string, folder]
+	keyFolders  *hashlru.Map[string, string] // the folder of the playlist, by the host and path of its key
 	comparisons *hashlru.Map[comparisonKey, comparisonState]
 }
 
@@ -110,6 +111,7 @@ func NewMemory() *Memory {
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
 		probedAt: hashlru.New[string, time.Time](maxFiles), manifests: hashlru.New[string, manifestRecord](maxFiles),
 		folders:     hashlru.New[string, folder](maxGroups),
+		keyFolders:  hashlru.New[string, string](maxGroups),
 		comparisons: hashlru.New[comparisonKey, comparisonState](maxRefused),
 	}
 }
@@ -174,6 +176,9 @@ func (m *Memory) IsPublic(k keys.Key, name string) bool { return m.group(k, name
 // Repeat returns the request to send after the origin has answered r with res, or nil if the fill ends there. It keeps
 // enough of the attempts for the viewer's full key and its own request.
 func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempts) *Request {
+	if r.IsDocument {
+		return r.repeatDocument(res)
+	}
 	if m.probablyLacksQuery(r) {
 		return nil
 	}
@@ -197,6 +202,9 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 // origins only once it has the viewer's parameters, or all its headers.
 func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
 	attempts.Reserve(r.reserve(attempts))
+	if r.IsDocument {
+		return
+	}
 	hasMore := r.hasHidden || r.CanAddQuery() || !r.HasFullKey && r.hasNextStep()
 	r.isDoubted = hasMore && m.group(r.Key, r.Path).hidesDenials || m.probablyLacksQuery(r)
 	attempts.DoubtLack(r.isDoubted)
@@ -204,7 +212,7 @@ func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
 
 // reserve returns how many attempts a fill must leave for the steps after it.
 func (r *Request) reserve(attempts *search.Attempts) int {
-	if r.IsFromPeer {
+	if r.IsFromPeer || r.IsPersonalFill() {
 		return 0
 	}
 	own := min(attempts.Origins(), 2) // it may be redirected to another origin, or have to fail over
@@ -399,7 +407,7 @@ func (m *Memory) refuse(r *Request, isProbe bool) {
 // IsRefused reports whether a fill for the viewer would be in vain, so that its own request costs the origin less.
 // servedAt is when a fill last got the file, if any has.
 func (m *Memory) IsRefused(r *Request, servedAt time.Time) bool {
-	if m.refused.Len() == 0 {
+	if r.IsDocument || m.refused.Len() == 0 {
 		return false
 	}
 	last, _ := m.refused.Get(r.viewer())

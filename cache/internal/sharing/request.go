@@ -46,6 +46,7 @@ type Request struct {
 	Client      netip.Addr      // see IsForLeader
 	HasFullKey  bool            // Key has the ignored parameters
 	IsFromPeer  bool            // the client is another edge
+	IsDocument  bool            // see NewDocumentRequest
 	HasUnknown  bool            // an unrecognized header is forwarded, so the response may be personalized
 	CoalesceKey string          // requests with equal values share a fill
 
@@ -90,15 +91,20 @@ func newRequest(req *http.Request, e Edge) Request {
 // noIdentity separates Authorization from Cookie in Request.identity.
 const noIdentity = "\x00"
 
-// NewRequest reduces a viewer's request to one that can be shared. It has the headers that the origin is known to
-// require.
-func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
+func newSharedRequest(req *http.Request, e Edge) Request {
 	r := newRequest(req, e)
 	r.classifyHeaders()
 	if codings := rules.NormalizeAcceptEncoding(req.Header); codings != "" && r.Forwards("Accept-Encoding") {
 		r.Header["Accept-Encoding"] = []string{codings}
 	}
 	r.identity = strings.Join(req.Header["Authorization"], ",") + noIdentity + strings.Join(r.Header["Cookie"], ";")
+	return r
+}
+
+// NewRequest reduces a viewer's request to one that can be shared. It has the headers that the origin is known to
+// require.
+func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
+	r := newSharedRequest(req, e)
 	var required []string
 	if !r.IsFromPeer {
 		required = m.requiredFor(&r).names
@@ -128,6 +134,7 @@ func (r *Request) HTTP(ctx context.Context) *http.Request {
 	u := keys.URLOf(r.Name)
 	u.RawQuery, u.ForceQuery = r.Key.Query, strings.HasSuffix(r.Key.ID, "?")
 	h := maps.Clone(r.Header)
+	delete(h, ViewerHeader)
 	if r.IsForLeader() {
 		SetClient(h, r.Client)
 	}
@@ -174,16 +181,28 @@ func (r *Request) keyedQuery() string {
 
 // IsForLeader reports whether the request may have a credential, and so goes with its leader's address. Such a request
 // is not repeated unchanged for that viewer, since the credential may be valid only once.
-func (r *Request) IsForLeader() bool { return r.IsChecked() || r.mayOpenSession || r.hasCredential() }
+func (r *Request) IsForLeader() bool {
+	return r.IsChecked() || r.IsPersonalFill() || r.mayOpenSession || r.hasCredential()
+}
 
 // MayOpenSession reports whether the request has its leader's address because the manifest has looked personal.
 func (r *Request) MayOpenSession() bool { return r.mayOpenSession }
 
 func (r *Request) hasCredential() bool {
+	return r.hasCredentialHeader() || MayHaveCredential(r.Key.Query)
+}
+
+// HasKeyedCredential reports whether only viewers with the same credential may share the response.
+func (r *Request) HasKeyedCredential() bool {
+	_, keyed, _ := strings.Cut(r.Key.ID, "?")
+	return !r.IsChecked() && (r.hasCredentialHeader() || MayHaveCredential(keyed))
+}
+
+func (r *Request) hasCredentialHeader() bool {
 	hasHeader := slices.ContainsFunc(r.extra, func(name string) bool {
 		return IsCredential(name) && r.Header[name] != nil
 	})
-	return hasHeader || !r.IsAnonymous() || len(r.credentials) > 0 || MayHaveCredential(r.Key.Query)
+	return hasHeader || !r.IsAnonymous() || len(r.credentials) > 0
 }
 
 // IsOwn reports whether the origin would learn nothing more from the viewer's own request. A peer sends that itself.

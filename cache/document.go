@@ -1,0 +1,229 @@
+package cache
+
+import (
+	"net/http"
+	"net/netip"
+	"slices"
+	"strings"
+	"time"
+
+	"weir/cache/internal/sharing"
+	"weir/cache/media"
+	"weir/cache/rules"
+	"weir/proxy/outcome"
+)
+
+// A request for a document, which is anything but media, may have effects, and the origin may judge it by its address.
+// It is therefore sent once, as a personal fill with the viewer's address, query and Referer. A stored response serves
+// only that viewer. If it shows that the URL is storable, the next viewer starts a fill that all share.
+
+// A documentMode says how a request fetches a document.
+type documentMode uint8
+
+const (
+	notDocument    documentMode = iota
+	coldDocument                // by a personal fill, unless that of another viewer is about to show more
+	ownDocument                 // by a personal fill
+	sharedDocument              // by a shared fill
+)
+
+// A finding is what a fill has shown about sharing a URL. It holds for uncacheableTTL.
+type finding struct {
+	result findingResult
+	client netip.Addr // the fill's leader
+	at     time.Time
+}
+
+type findingResult uint8
+
+const (
+	foundNothing findingResult = iota
+	foundUnstorable
+	foundStorable
+	foundRestricted // a shared fill does not get what viewers get
+)
+
+func (c *Cache) findingFor(id string) finding {
+	if f, _ := c.hints.findings.Get(id); time.Since(f.at) < uncacheableTTL {
+		return f
+	}
+	return finding{}
+}
+
+// recordFinding records the result for the key id, unless that is known to be restricted.
+func (t *fillResponse) recordFinding(id string, result findingResult) {
+	if t.c.findingFor(id).result != foundRestricted {
+		t.c.hints.findings.Add(id, finding{result, t.request.Client, t.responseTime})
+	}
+}
+
+// isPersonal reports whether a personal fill has fetched the object.
+func (m *objectMetadata) isPersonal() bool { return slices.Contains(m.Vary, sharing.ViewerHeader) }
+
+func (m *objectMetadata) isMedia() bool {
+	isImage := strings.HasPrefix(m.Header.Get("Content-Type"), "image/")
+	return m.Class == media.Segment || m.Class.IsManifest() || isImage
+}
+
+// provesStorable reports whether a response justifies a shared fill, which has the rights of the edge's network. An
+// error or a redirect does not, since it may be a refusal. Nor does an ETag alone: web frameworks add one to every
+// response, and each viewer would cost the origin a request anyway.
+func (m *objectMetadata) provesStorable() bool {
+	v := &m.Verdict
+	if !v.Store || v.Brief || m.Status >= http.StatusMultipleChoices {
+		return false
+	}
+	hasLifetime := !v.NoCache && max(v.Fresh, v.SWR) > 0
+	return hasLifetime || m.Header["Last-Modified"] != nil || m.isMedia()
+}
+
+// asksForDocument reports whether a viewer requests something that neither its name nor a manifest shows to be media,
+// and that no rule has the edge share.
+func (v *viewerRequest) asksForDocument(q *lookupRequest) bool {
+	if sharing.IsMediaName(q.path) || v.isFromPeer() || !v.addr().IsValid() {
+		return false
+	}
+	isKey := media.ClassOfPath(q.path) == media.EncryptionKey
+	return isKey || q.options.ttl == 0 && v.c.live.ManifestOf(v.key.Stream()) == nil
+}
+
+// beginDocument makes further lookups find the viewer's personal copy too.
+func (v *viewerRequest) beginDocument() {
+	v.document = coldDocument
+	id := sharing.ViewerID(v.addr(), v.req.URL.RawQuery, v.req.Referer())
+	v.req.Header[sharing.ViewerHeader] = []string{string(id[:])}
+}
+
+// tryServeDocument is tryServe for a document.
+func (v *viewerRequest) tryServeDocument(q *lookupRequest, now time.Time) (served bool) {
+	c := v.c
+	f := c.lookup(q, now)
+	o, m := f.object, f.meta
+	if o == nil && c.awaitDiskScan(v.req) {
+		return false
+	}
+	copies := c.store.table.variants(v.key.ID)
+	isOwnHit := f.isServable() && m.isPersonal() && !m.mayBeBroadcast()
+	if !isOwnHit && slices.ContainsFunc(copies, func(o *object) bool { return o.meta.Load().isMedia() }) {
+		v.document = notDocument
+		delete(v.req.Header, sharing.ViewerHeader)
+		return v.tryServe(q)
+	}
+	isForViewer := f.isApplicable && f.denial == sharing.NotDenied && !(v.isWarming() && m.isPersonal())
+	if !isForViewer || f.usability != rules.Usable {
+		v.document = v.chooseDocumentMode(copies)
+	}
+	switch {
+	case isForViewer && f.usability != rules.Usable && m.isThrottled(now):
+		v.status = cacheStatus{hit: true, stale: true}
+		return v.respond(o, m, now)
+	case isForViewer && f.isServable():
+		return v.serveHit(o, m, f.usability, now)
+	case q.directives.OnlyIfCached:
+		v.respondError(http.StatusGatewayTimeout, "Not Cached")
+		return true
+	}
+	return v.serveFromOrigin(&f, q.directives, now)
+}
+
+// chooseDocumentMode decides on the next fill. copies are all objects of the URL.
+func (v *viewerRequest) chooseDocumentMode(copies []*object) documentMode {
+	found, h := v.c.findingFor(v.key.ID), v.req.Header
+	isProof := func(o *object) bool {
+		m := o.meta.Load()
+		isOwn := m.isPersonal() && slices.Equal(m.Asks[sharing.ViewerHeader], h[sharing.ViewerHeader])
+		isStorableForViewer := m.Verdict.Shared || h["Cookie"] == nil && h["Authorization"] == nil
+		return (!isOwn || v.isWarming()) && isStorableForViewer && m.provesStorable()
+	}
+	hasOwnLink := found.client == sharing.ClientOf(v.req) && sharing.MayHaveCredential(v.req.URL.RawQuery)
+	switch {
+	case v.needsOwnFill, found.result == foundRestricted:
+		return ownDocument
+	case slices.ContainsFunc(copies, isProof), found.result == foundStorable && (!hasOwnLink || v.isWarming()):
+		return sharedDocument
+	case found.result != foundNothing, v.hasAwaitedProbe:
+		return ownDocument
+	}
+	return coldDocument
+}
+
+func (v *viewerRequest) documentRequest() *fillRequest {
+	a := &fillRequest{
+		Request: sharing.NewDocumentRequest(v.req, v.c.edgeFor(v.req)), trace: outcome.TraceOf(v.req.Context()),
+		directives: rules.DirectivesOf(v.req.Header), isBackground: v.isWarming(),
+	}
+	if v.document != sharedDocument {
+		a.awaitsOthers = v.document == coldDocument && a.IsPublic()
+		a.MakePersonal(v.req.Header)
+	}
+	return a
+}
+
+// followDocument is followDenial for a document.
+func (v *viewerRequest) followDocument(f *cacheFill, a *fillRequest, res *http.Response) (served, isDone bool) {
+	r := &f.result
+	isUnreachable := r.outcome == outcomeFailed && !sharing.IsDropped(r.err)
+	hasFailed := r.outcome == outcomeFailed || r.isFailure && r.outcome != outcomeStale
+	switch isPersonal := f.request.IsPersonalFill(); {
+	case isUnreachable:
+	case isPersonal && f.request.CoalesceKey != a.CoalesceKey:
+		v.hasAwaitedProbe = true
+		return false, true
+	case isPersonal:
+	case r.isForLeader && res == nil, hasFailed && a.LacksTokens():
+		closeBody(res)
+		v.needsOwnFill = true
+		return false, true
+	}
+	return false, false
+}
+
+// maxPersonalCopies leaves room among maxVariants, so that no copy is displaced before its viewer has read it.
+const maxPersonalCopies = maxVariants / 2
+
+// storeDocument is the end of handleComplete for a document.
+func (t *fillResponse) storeDocument(m *objectMetadata) {
+	a, isStorable := t.request, m.provesStorable()
+	isSharedInVain := !a.IsPersonalFill() && !isStorable && !t.result.isFailure
+	if isSharedInVain && m.Status != http.StatusRequestedRangeNotSatisfiable {
+		t.endSharing()
+		return
+	}
+	hasRoom := !a.IsPersonalFill() || t.cached != nil || len(t.c.store.table.variants(m.Key)) < maxPersonalCopies
+	// Any client can pose as weir warm, so it too needs a personal fill first.
+	isWarming := a.IsPersonalFill() && a.isBackground && t.c.findingFor(m.Key).result == foundNothing
+	switch {
+	case !isStorable:
+		t.recordFinding(m.Key, foundUnstorable)
+	case isWarming:
+		t.recordFinding(m.Key, foundStorable)
+		t.finish(outcomeRetry, nil)
+		return
+	case !hasRoom:
+		t.recordFinding(m.Key, foundStorable)
+	}
+	if !m.Verdict.Store && t.bypassIfForEdge() {
+		return
+	}
+	t.result.isForLeader = !hasRoom
+	if !hasRoom || t.wouldDisplaceFile() || !t.store(m) {
+		t.handToLeader()
+	}
+}
+
+// endSharing finishes a shared fill whose response is not for all. Its viewers make personal fills.
+func (t *fillResponse) endSharing() {
+	a := t.request
+	if a.IsAnonymous() {
+		t.recordFinding(a.Key.ID, foundRestricted)
+	}
+	if t.cached != nil && !a.IsForLeader() && !t.cached.meta.Load().isPersonal() {
+		t.cached.Invalidate()
+	}
+	t.result.isForLeader = true
+	if a.IsOwn() {
+		t.handToLeader()
+		return
+	}
+	t.finish(outcomeRetry, nil)
+}

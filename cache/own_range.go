@@ -1,0 +1,87 @@
+package cache
+
+import (
+	"net/http"
+	"slices"
+
+	"weir/cache/internal/originbody"
+	"weir/cache/internal/sharing"
+	"weir/cache/rules"
+)
+
+// An origin checks a link when a request begins. Slices turn one request into several, so a link that expires would cut
+// the running response. A range that only one viewer may have therefore goes to the origin as it is. A link is sliced
+// once a second address has used it.
+
+var rangeHeaders = []string{"Range", "If-Range", "If-Match", "If-Unmodified-Since"}
+
+// rangeOf returns the rangeHeaders of a request for a range, and otherwise nil.
+func rangeOf(req *http.Request) http.Header {
+	if req.Header["Range"] == nil || req.Method != http.MethodGet {
+		return nil
+	}
+	h := http.Header{}
+	for _, name := range rangeHeaders {
+		if values := req.Header[name]; values != nil {
+			h[name] = values
+		}
+	}
+	return h
+}
+
+// linkID identifies the URL of a fill with its credentials.
+func (a *fillRequest) linkID() string {
+	if a.IsDocument {
+		return a.Key.ID
+	}
+	return a.Key.ID + a.CoalesceKey
+}
+
+// needsOwnRange reports whether the fill sends the viewer's range as it is.
+func (f *cacheFill) needsOwnRange() bool {
+	a := f.request
+	switch {
+	case a.viewerRange == nil:
+		return false
+	case a.IsDocument:
+		return a.IsPersonalFill()
+	case f.slice == nil, f.cached != nil && f.cached.hasSeveralClients.Load():
+		return false
+	case !a.Client.IsValid(), !a.HasKeyedCredential(), f.c.optionsOf(a.Path).ttl > 0:
+		return false
+	}
+	last := f.c.findingFor(a.linkID())
+	return last.result != foundStorable || last.client == a.Client
+}
+
+// handleOwnRange handles the 206 response to such a fill. It is stored only if it has the whole file.
+func (t *fillResponse) handleOwnRange() {
+	m := t.newMeta()
+	t.setVerdict(m, http.StatusOK, t.res.Header)
+	t.checkStorable(m)
+	s, size, ok := rules.ParseContentRange(t.res.Header.Get("Content-Range"))
+	isWhole := ok && s.To-s.From == size
+	if isWhole && (m.Verdict.Store || t.isManifest(m, size)) {
+		originbody.ConvertTo200(t.res, size, t.res.Body)
+		t.handleComplete()
+		return
+	}
+	isForOthers := m.Verdict.Shared || !t.request.IsDocument || t.request.CanRepeatAlone(nil)
+	canSlice := m.isMedia() || rules.StrongValidator(m.Header) != "" // media is otherwise fetched whole
+	if m.provesStorable() && isForOthers && canSlice {
+		t.recordFinding(t.request.linkID(), foundStorable)
+	}
+	t.result.isForLeader = m.provesStorable()
+	t.handToLeader()
+}
+
+// wouldSliceOwnLink reports whether the response b needs slices of an object that only this viewer may have.
+func (v *viewerRequest) wouldSliceOwnLink(b *responseBodyPlan, m *objectMetadata) bool {
+	isOwn := m.Sliced && m.dependsOnCredential() && !b.o.hasSeveralClients.Load()
+	if !isOwn || v.status.stored || !sharing.ClientOf(v.req).IsValid() {
+		return false
+	}
+	return slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool {
+		return b.o.HasGap(s.From, s.To) || s.From > 0 && b.o.Usage().Filling // a seek does not wait for that fill
+	})
+}

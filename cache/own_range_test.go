@@ -1,0 +1,100 @@
+package cache
+
+import (
+	"net/http"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+func TestRangeOfAPersonalLinkIsNotSliced(t *testing.T) {
+	body := randomBytes(6 << 20)
+	for kind, request := range credentialKinds {
+		t.Run(kind, func(t *testing.T) {
+			inBubble(t, func(t bubble) {
+				sent := make(chan string, 100)
+				r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+					if !isGood(req) {
+						w.WriteHeader(http.StatusForbidden)
+						return
+					}
+					sent <- req.Header.Get("Range")
+					serveFile(body, `"a"`)(w, req)
+				})
+				f := func(header, want string) {
+					t.Helper()
+					r.expect(r.get(request[0], append([]string{"Range", header}, request[1:]...)...), 206, want, "")
+					synctest.Wait()
+					if len(sent) != 1 || <-sent != header {
+						t.Fatalf("the origin has not got exactly %s", header)
+					}
+				}
+				f("bytes=100-199", body[100:200])
+				f("bytes=48-", body[48:])
+				f("bytes=0-", body)
+				r.expect(r.get(request[0], request[1:]...), 200, body, "; hit")
+			})
+		})
+	}
+}
+
+// ffmpeg seeks before it closes its first connection.
+func TestSeekInAPersonalLinkIsNotSliced(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		body := randomBytes(24 << 20)
+		r := startCache(t, serveFile(body, `"a"`))
+		first, err := r.client.Get(r.edge.URL + "/a.mp4?md5=x")
+		proxytest.Must(t, err)
+		for n := range 2 {
+			r.expect(r.get("/a.mp4?md5=x", "Range", "bytes=12000000-"), 206, body[12000000:], "")
+			r.expectOriginRequests("", 2+n)
+			first.Body.Close()
+			pass(time.Second)
+		}
+	})
+}
+
+func TestLinkOfSeveralViewersIsSliced(t *testing.T) {
+	for _, target := range []string{"/a.mp4?id=7", "/a.zip"} {
+		inBubble(t, func(t bubble) {
+			body := randomBytes(3 << 20)
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				pass(time.Second)
+				w.Header().Set("Cdn-Cache-Control", "public, max-age=600")
+				serveFile(body, `"a"`)(w, req)
+			})
+			together(10, func(i int) { r.expect(r.getAs(i, target, "Range", "bytes=5-9"), 206, body[5:10], "") })
+			r.expectOriginRequests("", 2)
+			together(10, func(i int) { r.expect(r.getAs(i, target, "Range", "bytes=-9"), 206, body[3<<20-9:], "") })
+			r.expectOriginRequests("", 3)
+		})
+	}
+}
+
+func TestSlicedFileAcceptsRanges(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		likeNginx := func(u proxy.Upstream) proxy.Upstream {
+			return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+				res, err := u.RoundTrip(req)
+				if err == nil && res.StatusCode == http.StatusPartialContent {
+					res.Header.Del("Accept-Ranges")
+				}
+				return res, err
+			}}
+		}
+		r := startCacheWith(t, likeNginx, serveFile("media", `"a"`))
+		for _, target := range []string{"/a.mp4", "/a.mp4?md5=x", "/a.zip"} {
+			r.get(target, "Range", "bytes=0-")
+			for _, method := range []string{"HEAD", "GET"} {
+				got := r.do(method, target)
+				r.expect(got, 200, "*", "; hit")
+				if got.Header.Get("Accept-Ranges") != "bytes" {
+					t.Errorf("%s %s: %v", method, target, got.Header)
+				}
+			}
+		}
+	})
+}
