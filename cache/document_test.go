@@ -3,7 +3,9 @@ package cache
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptrace"
 	"net/netip"
+	"net/textproto"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -229,5 +231,32 @@ func TestRevalidationOfADocumentIsNotRepeated(t *testing.T) {
 			r.expectOriginRequests("", n+1)
 			pass(2 * time.Second)
 		}
+	})
+}
+
+func TestInterimResponsesReachOnlyTheirViewer(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		want := []int{http.StatusProcessing, http.StatusEarlyHints}
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			pass(time.Second)
+			for _, status := range want {
+				w.WriteHeader(status)
+			}
+			serveText("page")(w, req)
+		})
+		together(5, func(i int) {
+			var got []int
+			trace := &httptrace.ClientTrace{Got1xxResponse: func(status int, _ textproto.MIMEHeader) error {
+				got = append(got, status)
+				return nil
+			}}
+			req, _ := http.NewRequestWithContext(httptrace.WithClientTrace(t.Context(), trace), "GET", r.edge.URL, nil)
+			req.Header.Set(clientHeader, viewerAddr(i))
+			res, err := r.client.Do(req)
+			closeBody(res)
+			if err != nil || !slices.Equal(got, want) {
+				t.Errorf("viewer %d got %v, %v", i, got, err)
+			}
+		})
 	})
 }

@@ -34,7 +34,7 @@ type cacheFill struct {
 	attempts   *search.Attempts // the leader's, if there is one
 	trace      *outcome.Trace   // that of request, for the waiting viewers to read
 	demand     *uplink.Demand
-	hints      chan http.Header
+	interim    chan interimResponse
 	private    chan *http.Response // delivers a response that only the leader may have
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
 
@@ -82,7 +82,8 @@ const (
 // newFill returns a fill that has not started. leader is the budget of the viewer that will wait for it, or nil.
 func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader *search.Attempts) *cacheFill {
 	f := &cacheFill{
-		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}), hints: make(chan http.Header, 4),
+		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}),
+		interim: make(chan interimResponse, 4),
 	}
 	f.attempts, f.trace = cmp.Or(leader, new(search.Attempts)), a.trace
 	f.demand = new(uplink.Demand)
@@ -140,7 +141,7 @@ func (c *Cache) joinFill(
 // started it.
 func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
-	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onEarlyHints})
+	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onInterim})
 	f.demand.Segment = f.c.live.SegmentOf(f.request.Key, f.request.Name)
 	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
 	defer idle.Stop()
@@ -208,10 +209,16 @@ func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	return res, err
 }
 
-// onEarlyHints passes a 103 response on to one of the waiting viewers.
-func (f *cacheFill) onEarlyHints(code int, h textproto.MIMEHeader) error {
-	if code == http.StatusEarlyHints && f.private != nil {
-		proxy.TrySend(f.hints, http.Header(h)) // hints are optional
+// An interimResponse is a 102 Processing or a 103 Early Hints (RFC 8297).
+type interimResponse struct {
+	status int
+	header http.Header
+}
+
+// onInterim passes an interim response on to the fill's leader.
+func (f *cacheFill) onInterim(code int, h textproto.MIMEHeader) error {
+	if code >= http.StatusProcessing && f.private != nil {
+		proxy.TrySend(f.interim, interimResponse{code, http.Header(h)}) // it is optional
 	}
 	return nil
 }

@@ -410,20 +410,23 @@ const (
 func (v *viewerRequest) waitForFill(
 	f *cacheFill, first bool, timeout <-chan time.Time,
 ) (res *http.Response, end fillWaitResult) {
-	private := f.private
+	private, interim := f.private, f.interim
 	if !first {
-		private = nil
+		private, interim = nil, nil
 	} else {
 		defer close(f.leaderGone)
 	}
 	done := f.done
 	for {
 		select {
-		case h := <-f.hints:
-			v.sendEarlyHints(h)
+		case r := <-interim:
+			v.sendInterim(r)
 		case res := <-private:
 			return res, fillDone
 		case <-done:
+			if len(interim) > 0 {
+				continue
+			}
 			if private == nil || f.result.outcome != outcomePrivate {
 				return nil, fillDone
 			}
@@ -436,17 +439,16 @@ func (v *viewerRequest) waitForFill(
 	}
 }
 
-// sendEarlyHints sends a 103 Early Hints response (RFC 8297).
-func (v *viewerRequest) sendEarlyHints(hint http.Header) {
+func (v *viewerRequest) sendInterim(r interimResponse) {
 	if !v.req.ProtoAtLeast(1, 1) {
 		return // RFC 9110 §15.2
 	}
 	h := v.w.Header()
-	maps.Copy(h, hint)
+	maps.Copy(h, r.header)
 	v.extendDeadline()
-	v.w.WriteHeader(http.StatusEarlyHints)
+	v.w.WriteHeader(r.status)
 	v.setWriteDeadline(time.Time{}) // in HTTP/2 it would reset the stream while the fill is still running
-	for name := range hint {
+	for name := range r.header {
 		delete(h, name)
 	}
 }
