@@ -36,8 +36,8 @@ type banTable struct {
 
 	mu        sync.Mutex
 	offenders simplelru.LRUCache[netip.Addr, offenseCounter]
-	banned    simplelru.LRUCache[netip.Addr, ban]
-	changed   bool // bans have changed since they were last gossiped
+	banned    *simplelru.LRU[netip.Addr, ban] // an interface would add 15% to the check of every request
+	changed   bool                            // bans have changed since they were last gossiped
 
 	remote atomic.Pointer[remoteBans] // bans reported by other edges; never nil
 }

@@ -28,7 +28,7 @@ type viewerSlotTable struct {
 	mu              sync.Mutex
 	slots           []*viewerSlot // unordered
 	lastID          uint64
-	kicked          simplelru.LRUCache[httpSlotKey, time.Time] // end of the block by kickKey
+	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKey
 	clients         map[netip.Addr]int
 	streams         map[string]*streamUsage
 	subjects        map[string]int

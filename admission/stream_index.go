@@ -41,7 +41,7 @@ type urlStreamIndex struct {
 	roster   *roster.Roster      // gets each new subfolder; may be nil
 
 	mu       sync.Mutex
-	folders  simplelru.LRUCache[string, streamFolder]
+	folders  *simplelru.LRU[string, streamFolder]
 	variants simplelru.LRUCache[string, proxy.BitRate] // keyed by the path of the variant playlist
 }
 
