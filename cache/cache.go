@@ -18,8 +18,8 @@
 //     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
 //     document.go has the fills of anything but media, and own_range.go the ranges that are not sliced.
 //   - Respond. response.go serves the object, response_gzip.go compresses long playlists, cache_status.go writes
-//     Cache-Status, and package cors allows sites to read it. If the response cannot be shared, each request is proxied
-//     separately, as unsafe methods are (forward.go).
+//     Cache-Status, downstream.go the headers for other caches, and package cors allows sites to read it.
+//     If the response cannot be shared, each request is proxied separately, as unsafe methods are (forward.go).
 //
 // The other files maintain the objects:
 //

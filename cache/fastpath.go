@@ -36,9 +36,10 @@ const minZeroCopySize = 64 << 10
 // A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which
 // change with each hit.
 type serializedHeader struct {
-	meta   *objectMetadata
-	text   []byte // nil if the object cannot use the fast path
-	corsAt int    // offset of the CORS headers for all sites, which end text
+	meta     *objectMetadata
+	decision cachingDecision
+	text     []byte // nil if the object cannot use the fast path
+	corsAt   int    // offset of the CORS headers for all sites, which end text
 }
 
 // A fastPathResponse is a pooled proxy.FastResponse with its buffers.
@@ -58,6 +59,22 @@ type fastPathResponse struct {
 type fastPathResponsePool struct {
 	pool  *sync.Pool // of *fastPathResponse
 	bytes atomic.Int64
+	date  atomic.Pointer[dateField]
+}
+
+type dateField struct {
+	second int64
+	text   string
+}
+
+// dateField returns the Date header, without its line end. It is formatted once a second.
+func (p *fastPathResponsePool) dateField(now time.Time) string {
+	d := p.date.Load()
+	if d == nil || d.second != now.Unix() {
+		d = &dateField{now.Unix(), "Date: " + now.UTC().Format(http.TimeFormat)}
+		p.date.Store(d)
+	}
+	return d.text
 }
 
 func newFastHitPool(c *Cache) fastPathResponsePool {
@@ -90,7 +107,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if m.isFailure() && !c.sharing.IsPublic(q.key, q.path) { // see mayNeedOwn
 		return nil
 	}
-	header := c.cachedHeader(o, m)
+	header := c.cachedHeader(o, m, c.decisionOn(m, p.Query, &q.options))
 	text, corsFields := header.text, []byte(nil)
 	if text == nil {
 		return nil
@@ -119,9 +136,12 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	c.metrics.countHit(m.Status)
 	proxy.CountDelivery(h.ticket, proxy.CacheHit)
-	age := m.age(now)
 	b := append(append(h.buf[:0], text...), corsFields...)
-	b = strconv.AppendInt(append(b, "Age: "...), int64(age/time.Second), 10)
+	if header.decision.isKeptByRule {
+		b = append(b, c.fastPath.dateField(now)...)
+	} else {
+		b = strconv.AppendInt(append(b, "Age: "...), int64(m.age(now)/time.Second), 10)
+	}
 	b = append(b, "\r\nCache-Status: "...)
 	for _, before := range m.Header["Cache-Status"] {
 		b = append(append(b, before...), ", "...)
@@ -160,12 +180,12 @@ func (c *Cache) canUseFastPath(m *objectMetadata, now time.Time) bool {
 }
 
 // cachedHeader returns the serialized header for m, rendering it on first use.
-func (c *Cache) cachedHeader(o *object, m *objectMetadata) *serializedHeader {
-	if h := o.header.Load(); h != nil && h.meta == m {
+func (c *Cache) cachedHeader(o *object, m *objectMetadata, d cachingDecision) *serializedHeader {
+	if h := o.header.Load(); h != nil && h.meta == m && h.decision == d {
 		return h
 	}
-	text := c.renderHeader(m)
-	h := &serializedHeader{m, text, len(text)}
+	text := c.renderHeader(m, d)
+	h := &serializedHeader{m, d, text, len(text)}
 	if text != nil && c.hasMediaRules(m.Class) {
 		fields := http.Header{}
 		cors.SetHeaders(fields, nil, m.CORSBySite)
@@ -177,14 +197,14 @@ func (c *Cache) cachedHeader(o *object, m *objectMetadata) *serializedHeader {
 
 // renderHeader serializes the status line and the constant headers (RFC 9112 §4, §5). It returns nil if they need
 // net/http.
-func (c *Cache) renderHeader(m *objectMetadata) []byte {
+func (c *Cache) renderHeader(m *objectMetadata, d cachingDecision) []byte {
 	status := http.StatusText(m.Status)
 	if status == "" || m.Status < 200 || m.Status == http.StatusNoContent {
 		return nil
 	}
 	headers := http.Header{}
 	c.setCommonHeader(headers, m)
-	limitLiveLifetime(headers, m, m.Query)
+	d.apply(headers)
 	delete(headers, "Cache-Status")
 	delete(headers, "Age")
 	delete(headers, outcome.IDHeader) // older releases have stored it

@@ -3,7 +3,6 @@ package cache
 import (
 	"bytes"
 	"io"
-	"maps"
 	"net/http"
 	"slices"
 	"time"
@@ -17,7 +16,6 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
 	"weir/proxy/renumber"
 )
@@ -199,25 +197,23 @@ func (v *viewerRequest) isIdentified(res *http.Response, isPrivate bool) bool {
 	return usesCookies && v.req.Header["Cookie"] != nil
 }
 
-// limitUncachedLifetime keeps players from caching a proxied manifest that may be live, since the edge does not cache
-// it either. That includes a 304, which renews the lifetime of a player's copy.
-func (v *viewerRequest) limitUncachedLifetime(res *http.Response) {
-	isSuccess := res.StatusCode < http.StatusMultipleChoices || res.StatusCode == http.StatusNotModified
-	if !isSuccess || !media.Classify(v.req.URL.Path, res.Header).IsManifest() {
-		return
-	}
-	limited := maps.Clone(res.Header)
-	cachecontrol.Limit(limited, 0)
-	if maps.EqualFunc(limited, res.Header, slices.Equal) { // no need to read the body
-		return
-	}
-	if info, _ := v.peekManifest(res); info == nil || info.Class.IsLive() {
-		res.Header = limited
-	}
-}
-
 // peekManifest parses a proxied manifest without consuming it. It returns nil if res does not have a whole one.
 func (v *viewerRequest) peekManifest(res *http.Response) (*media.PlaylistSummary, []byte) {
+	if p := &v.peeked; p.res != res {
+		p.res = res
+		p.summary, p.text = v.parseUncached(res)
+	}
+	return v.peeked.summary, v.peeked.text
+}
+
+// A peekedManifest is the last result of peekManifest.
+type peekedManifest struct {
+	res     *http.Response
+	summary *media.PlaylistSummary
+	text    []byte
+}
+
+func (v *viewerRequest) parseUncached(res *http.Response) (*media.PlaylistSummary, []byte) {
 	if v.req.Method != http.MethodGet || !manifest.IsWhole(res) || res.ContentLength > manifest.MaxSize {
 		return nil, nil
 	}

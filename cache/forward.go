@@ -101,7 +101,7 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 	default:
 		c.invalidate(v.key, v.req, res)
 	}
-	v.limitUncachedLifetime(res)
+	v.setCachingHeaders(res.Header, v.decisionOnUncached(res))
 	if c.hasMediaRules(media.ClassOfPath(v.req.URL.Path)) && v.req.Method != http.MethodOptions {
 		v.replaceCORS(res, ps.response == nil)
 	}

@@ -13,7 +13,6 @@ import (
 	"weir/cache/purge"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 )
@@ -33,25 +32,6 @@ func (c *Cache) directivesOf(req *http.Request, k keys.Key) rules.RequestDirecti
 		d.NoCache = !c.hasMediaRules(media.Segment) || c.live.ManifestOf(k.Stream()) == nil
 	}
 	return d
-}
-
-// limitLiveLifetime keeps h, a response from m to a request with the given query, from letting players keep a live
-// manifest longer than the edge does. Some origins send max-age=86400 for all files, which freezes hls.js.
-// With -cache.media origin, manifests are not parsed, and all count as live.
-func limitLiveLifetime(h http.Header, m *objectMetadata, query string) {
-	switch {
-	case !m.Class.IsLive():
-	case m.outlivesPlainReload(query):
-		cachecontrol.Limit(h, 0)
-	default:
-		cachecontrol.Limit(h, m.Verdict.Fresh)
-	}
-}
-
-// outlivesPlainReload reports whether query is that of a plain reload, and m has the origin's lifetime for a blocking
-// one. See newerVersion.
-func (m *objectMetadata) outlivesPlainReload(query string) bool {
-	return m.Verdict.Explicit && strings.Contains(m.Query, "_HLS_msn=") && !strings.Contains(query, "_HLS_msn=")
 }
 
 // onPlaylist updates the cache for a newly fetched playlist. was is the previously cached version, or nil.

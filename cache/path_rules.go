@@ -24,6 +24,8 @@ type pathOptions struct {
 	isBypassed  bool
 	unkeyed     proxy.QueryFilter
 	credentials *httprule.Credentials // may be nil; see credential.go
+
+	setsCacheControl bool
 }
 
 // optionsOf returns the options for a canonical path. It does not allocate for up to eight matching rules.
@@ -33,6 +35,7 @@ func (c *Cache) optionsOf(path string) pathOptions {
 	isLocal := c.folders != nil && c.folders.IsLocal(path)
 	return pathOptions{
 		ttl: ttl, isBypassed: isLocal || isSet && ttl == 0, unkeyed: chain.Unkeyed(), credentials: chain.Credentials(),
+		setsCacheControl: chain.SetsCacheControl(),
 	}
 }
 

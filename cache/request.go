@@ -23,16 +23,19 @@ import (
 
 // A viewerRequest holds the state of one HTTP request while the cache serves it.
 type viewerRequest struct {
-	c      *Cache
-	w      http.ResponseWriter
-	req    *http.Request
-	ticket proxy.Ticket
-	status cacheStatus
-	grant  *cors.Grant // for the response from an object; may be nil
+	c       *Cache
+	w       http.ResponseWriter
+	req     *http.Request
+	ticket  proxy.Ticket
+	options pathOptions // of a GET or HEAD
+	peeked  peekedManifest
+	status  cacheStatus
+	grant   *cors.Grant // for the response from an object; may be nil
 
 	sent      int64    // body bytes
 	checksum  uint32   // of those bytes; see addToChecksum
 	cookies   []string // that the origin has set for this viewer
+	isGranted bool     // its fill has needed one of its headers
 	hasFailed bool     // the response has an error status
 
 	sharedKey keys.Key
@@ -92,6 +95,7 @@ func (v *viewerRequest) serveGet() {
 	c, h := v.c, v.req.Header
 	q := lookupRequest{path: v.req.URL.Path, directives: noDirectives, req: v.req}
 	q.options = c.optionsOf(q.path)
+	v.options = q.options
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = c.directivesOf(v.req, v.key)
 	}
@@ -317,6 +321,7 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 	case outcomePrivate, outcomeBypass:
 		switch {
 		case res != nil && !v.isWrongRange(f, res):
+			v.isGranted = v.claim == nil && f.request.HasGrant(false)
 			v.servePrivate(res)
 			return true
 		case res != nil:

@@ -222,15 +222,13 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 	if v.cookies != nil {
 		h["Set-Cookie"] = v.cookies
 	}
-	if !v.isFromPeer() { // a peer chooses the lifetime itself
-		limitLiveLifetime(h, m, v.req.URL.RawQuery)
-	}
 	if v.c.hasMediaRules(m.Class) {
 		cors.SetHeaders(h, v.grant, m.CORSBySite)
 	}
 	age := m.age(now)
 	values := [4]string{strconv.FormatInt(int64(age/time.Second), 10)}
 	h["Age"] = values[0:1:1]
+	v.setCachingHeaders(h, v.c.decisionOn(m, v.req.URL.RawQuery, &v.options))
 	v.status.setLifetimes(m, now)
 	h["Cache-Status"] = v.status.append(m.Header["Cache-Status"], v.c.id)
 	if b.length >= 0 && b.code != http.StatusNotModified {

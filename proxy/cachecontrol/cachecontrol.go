@@ -25,6 +25,14 @@ func has(directives []byte, directive string) bool {
 	return false
 }
 
+// IsFromLowerTier reports whether the last proxy of a request was a Weir, of any release. CDNs add themselves to Via or
+// to CDN-Loop (RFC 8586).
+func IsFromLowerTier(h http.Header) bool {
+	via := strings.Join(h["Via"], ",")
+	_, name, _ := strings.Cut(strings.TrimSpace(via[strings.LastIndexByte(via, ',')+1:]), " ")
+	return strings.HasPrefix(name, "weir-") && h["Cdn-Loop"] == nil
+}
+
 // MayBePersonalEncoded reports whether header lines with canonical names set a cookie or have the directive private.
 func MayBePersonalEncoded(lines []byte) bool {
 	for line := range bytes.Lines(lines) {

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"net/http"
 	"slices"
-	"strings"
 
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
@@ -24,7 +23,7 @@ type cachePolicy struct {
 
 // newCachePolicy returns the policy for r, which must still have its credentials.
 func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cachePolicy {
-	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || isFromLowerTier(r.Header)}
+	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || cachecontrol.IsFromLowerTier(r.Header)}
 	if !v.Peer { // a peer caches the origin's header, and applies its own rules
 		p.rules = rules
 	}
@@ -36,13 +35,6 @@ func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cac
 		p.credential = "Cookie"
 	}
 	return p
-}
-
-// isFromLowerTier reports whether the last proxy of a request was a Weir, of any release. CDNs add themselves to Via or
-// to CDN-Loop (RFC 8586).
-func isFromLowerTier(h http.Header) bool {
-	_, name, _ := strings.Cut(lastElement(strings.Join(h["Via"], ",")), " ")
-	return strings.HasPrefix(name, "weir-") && h["Cdn-Loop"] == nil
 }
 
 // apply adjusts the header of a response with the given status.

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/outcome"
 )
 
@@ -43,7 +44,7 @@ func (f *Front) beginRecord(r *http.Request, v *proxy.Viewer, start time.Time) *
 	if f.outcomes != nil {
 		rec.Trace = outcome.NewTrace(rec.ID, r.Header)
 	}
-	if !v.Peer && !isFromLowerTier(r.Header) { // these have admitted their viewers themselves
+	if !v.Peer && !cachecontrol.IsFromLowerTier(r.Header) { // these have admitted their viewers themselves
 		f.noteUntrustedProxy(remote, headerGetter(r))
 	}
 	return &rec

@@ -4,6 +4,7 @@ import (
 	"net/http"
 
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/httprule"
 	"weir/proxy/roster"
 )
@@ -20,7 +21,7 @@ func (f *Front) canRedirect(v *proxy.Viewer) bool {
 func (f *Front) prepareRedirect(r *http.Request, rules *httprule.Editor) {
 	v := rules.Viewer
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
-	follows := isRead && r.Header["Upgrade"] == nil && !isFromLowerTier(r.Header)
+	follows := isRead && r.Header["Upgrade"] == nil && !cachecontrol.IsFromLowerTier(r.Header)
 	v.Site, v.CanRedirect = rules.Site, follows && v.CanRedirect
 	if rules.Site != httprule.OpaqueSite {
 		return

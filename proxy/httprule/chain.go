@@ -54,6 +54,11 @@ func (c Chain) sets(option string) bool {
 	return slices.ContainsFunc(c, func(r *Rule) bool { return r.sets(option) })
 }
 
+// SetsCacheControl reports whether a rule sets or hides Cache-Control, or a header that a CDN prefers to it.
+func (c Chain) SetsCacheControl() bool {
+	return slices.ContainsFunc(c, func(r *Rule) bool { return r.setsCacheControl })
+}
+
 // replaces reports whether a rule sets or hides the header with the given canonical name.
 func (c Chain) replaces(name string) bool {
 	for _, r := range c {

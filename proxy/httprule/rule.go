@@ -36,8 +36,9 @@ type Rule struct {
 	httpsOnly toggle
 	referers  hostList
 
-	editsCaching bool       // headers or hidden affect what caches downstream do
-	initials     initialSet // of the names that headers and hidden match
+	editsCaching     bool // headers or hidden affect what caches downstream do
+	setsCacheControl bool
+	initials         initialSet // of the names that headers and hidden match
 }
 
 // The options that add to those of a more general rule. The others replace them.
@@ -118,8 +119,9 @@ func (r *Rule) summarizeEdits() {
 	for _, name := range slices.Concat(r.headers.Values(), r.hidden.Values()) {
 		r.initials |= initialOf(name[0])
 	}
-	r.editsCaching = slices.ContainsFunc(cachecontrol.Headers, r.replaces) ||
+	r.setsCacheControl = r.replaces("Cache-Control") ||
 		slices.ContainsFunc(r.headers, func(f field) bool { return cachecontrol.IsForSharedCaches(f.name) })
+	r.editsCaching = r.setsCacheControl || slices.ContainsFunc(cachecontrol.Headers, r.replaces)
 }
 
 func checkParameter(name string) error {

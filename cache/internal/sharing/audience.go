@@ -71,6 +71,24 @@ func isSubset(names, of []string) bool {
 // AddedHeaders returns the number of the viewer's headers that are sent because the origin requires them.
 func (r *Request) AddedHeaders() int { return len(r.extra) }
 
+// MayGrant reports whether the origin may have served a fill because of a header. Those of hotlink protection count
+// where only a denial adds them.
+func MayGrant(name string, isMedia bool) bool {
+	return name == "Referer" || IsCredential(name) || isMedia && stepOf(name) > 0
+}
+
+// HasGrant reports whether the origin may serve the viewer because of a header. If needsOwn is set, the origin is known
+// to need more than a fill has.
+func (r *Request) HasGrant(needsOwn bool) bool {
+	cookies := http.Header{"Cookie": r.Header["Cookie"]}
+	removeTrackingCookies(cookies, nil)
+	isSent := func(name string) bool { return r.Header[name] != nil && MayGrant(name, r.isMedia) }
+	if len(cookies)+len(r.credentials) > 0 || slices.ContainsFunc(r.extra, isSent) {
+		return true
+	}
+	return needsOwn && r.withholds(IsCredential)
+}
+
 // HasUnkeyedCookies reports whether the request forwards cookies that the response will not vary by.
 func (r *Request) HasUnkeyedCookies() bool {
 	return r.Header["Cookie"] != nil && !slices.Contains(r.extra, "Cookie") && !r.IsChecked()

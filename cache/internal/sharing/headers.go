@@ -99,11 +99,14 @@ func (r *Request) hasTruncatedReferer() bool {
 // maxExtraHeaders is the most viewer headers that are added to an origin request when it is retried after a denial.
 const maxExtraHeaders = 16
 
-// irrelevantHeaders are set by players, transports and load balancers, and do not affect an origin's response.
+// irrelevantHeaders are set by players, transports, load balancers and CDNs, and do not affect an origin's response.
 var irrelevantHeaders = []string{"Accept-Encoding", "Connection", "Keep-Alive", "Content-Length", "Content-Type",
-	"Icy-Metadata", "X-Playback-Session-Id",
-	"X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context", "Cdn-Loop",
-	"X-Requested-With",
+	"Icy-Metadata", "X-Playback-Session-Id", "X-Requested-With", "Cdn-Loop",
+	// These change with each request or hop. Those of Cloudflare, Fastly and Envoy have strippedPrefixes.
+	"X-Varnish", "X-Timer", "X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context",
+	"X-Azure-Ref", "X-Azure-Requestchain", "X-Azure-Requestchainv2", "X-Appgw-Trace-Id", "X-Arr-Log-Id",
+	"Akamai-Grn", "Akamai-Origin-Hop", "X-Akamai-Request-Id", "Cdn-Requestid", "Fly-Request-Id", "X-Vercel-Id",
+	"X-Correlation-Id", "X-Unique-Id", "X-Request-Start",
 	"Transferfeatures.dlna.org", "Getcontentfeatures.dlna.org", "Transfermode.dlna.org"}
 
 // knownHeaders are ordinary browser headers whose effect on caching is understood.

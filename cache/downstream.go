@@ -1,0 +1,107 @@
+package cache
+
+import (
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/cache/internal/sharing"
+	"weir/cache/media"
+	"weir/cache/rules"
+	"weir/proxy/cachecontrol"
+)
+
+// A cachingDecision is what the cache knows about a response beyond its header. Caches downstream, such as a CDN, get
+// it through the header.
+type cachingDecision struct {
+	isGranted bool // the origin has served it for a cookie or another request header
+
+	isLive  bool          // it is a live manifest
+	isError bool          // or an error in its place
+	liveTTL time.Duration // 0 if it is not cached
+
+	isKeptByRule bool // a rule has set its lifetime, here or downstream
+}
+
+// apply derives the caching headers of a response from the origin's. It does not write to the slices of h.
+func (d cachingDecision) apply(h http.Header) {
+	if d.isLive {
+		cachecontrol.Limit(h, d.liveTTL) // some origins send max-age=86400 for all files, which freezes hls.js
+		if !d.isError && h["Expires"] == nil {
+			setDefaultLifetime(h, d.liveTTL)
+		}
+	}
+	if d.isKeptByRule { // the lifetime starts now, and the server adds the Date
+		if expires, ok := rules.HeaderDate(h, "Expires"); ok {
+			setDefaultLifetime(h, max(0, expires.Sub(rules.DateOf(h, expires))))
+			delete(h, "Expires")
+		}
+		delete(h, "Age")
+		delete(h, "Date")
+	}
+	if d.isGranted && !rules.IsPublic(h) {
+		cachecontrol.MarkPrivate(h)
+	}
+}
+
+func setDefaultLifetime(h http.Header, ttl time.Duration) {
+	isSet := func(directive string) bool { return cachecontrol.Has(h, directive) }
+	if !slices.ContainsFunc([]string{"max-age", "no-cache", "no-store"}, isSet) {
+		directives := append(slices.Clip(h["Cache-Control"]), "max-age="+strconv.Itoa(int(ttl/time.Second)))
+		h["Cache-Control"] = []string{strings.Join(directives, ", ")}
+	}
+}
+
+// decisionOn returns the decision on a response from an object, to a request with the given query. With -cache.media
+// origin, manifests are not parsed, and all count as live.
+func (c *Cache) decisionOn(m *objectMetadata, query string, o *pathOptions) cachingDecision {
+	d := cachingDecision{isLive: m.Class.IsLive(), isError: m.Status >= http.StatusBadRequest}
+	if d.isLive && !m.outlivesPlainReload(query) {
+		d.liveTTL = m.Verdict.Fresh
+	}
+	d.isKeptByRule = m.HasRuleTTL || o.setsCacheControl && !d.isLive
+	d.isGranted = slices.ContainsFunc(m.Vary, func(name string) bool {
+		return m.Asks[name] != nil && sharing.MayGrant(name, c.hasMediaRules(m.Class))
+	})
+	return d
+}
+
+// outlivesPlainReload reports whether query is that of a plain reload, and m has the lifetime of a blocking one. See
+// newerVersion.
+func (m *objectMetadata) outlivesPlainReload(query string) bool {
+	return strings.Contains(m.Query, "_HLS_msn=") && !strings.Contains(query, "_HLS_msn=")
+}
+
+// decisionOnUncached returns the decision on a proxied response. A 304 counts, since it renews the lifetime of a copy.
+func (v *viewerRequest) decisionOnUncached(res *http.Response) (d cachingDecision) {
+	isSuccess := res.StatusCode < http.StatusMultipleChoices || res.StatusCode == http.StatusNotModified
+	if !isSuccess || v.req.Method != http.MethodGet && v.req.Method != http.MethodHead {
+		return d
+	}
+	if !v.options.isBypassed {
+		d.isGranted = v.isGranted || v.claim == nil && v.fillRequest().HasGrant(v.own != nil || v.isPresumedPrivate())
+	}
+	if media.Classify(v.req.URL.Path, res.Header).IsManifest() {
+		info, _ := v.peekManifest(res)
+		d.isLive = info == nil || info.Class.IsLive()
+	}
+	return d
+}
+
+// setCachingHeaders applies a decision for this client. Edges check their own viewers and need the true age, and a peer
+// also chooses the lifetime itself.
+func (v *viewerRequest) setCachingHeaders(h http.Header, d cachingDecision) {
+	if v.isFromPeer() {
+		return
+	}
+	if declared := v.options.credentials; declared != nil && !d.isError {
+		d.isGranted = d.isGranted || declared.AreIn("", v.req.Header) || v.req.Header["Authorization"] != nil
+	}
+	if cachecontrol.IsFromLowerTier(v.req.Header) {
+		d.isGranted, d.isKeptByRule = false, false
+	}
+	d.isKeptByRule = d.isKeptByRule && !v.status.stale
+	d.apply(h)
+}
