@@ -100,6 +100,9 @@ func (f *cacheFill) noteVerdict(res *http.Response) {
 	case res.StatusCode == http.StatusRequestedRangeNotSatisfiable:
 	case sharing.IsFailure(res): // a limit of one viewer looks the same
 		f.result.isForLeader = true
+	case res.StatusCode == http.StatusGone: // the link has expired
+		f.result.isForLeader = true
+		a.claim.Refuse(sharing.Denied)
 	default:
 		f.result.isForLeader = true
 		a.claim.Refuse(sharing.DenialOf(a.Class, res.StatusCode, res.Header))

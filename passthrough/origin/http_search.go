@@ -13,6 +13,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/icecast"
 	"weir/proxy/playlist"
 	"weir/proxy/search"
@@ -116,6 +117,8 @@ func (rr *retryableRequest) answerOf(a httpAttempt) search.Answer {
 		return search.Answer{Verdict: search.Full}
 	case a.err != nil:
 		return search.Answer{Verdict: search.Broken}
+	case httprule.IsExpiredLink(rr.req, a.res.StatusCode):
+		return search.Answer{Verdict: search.Refuses, Status: a.res.StatusCode}
 	}
 	answer := search.OfHTTP(a.res)
 	answer.IsLogin = a.res.StatusCode == http.StatusUnauthorized && a.o.HasCredentials()
@@ -128,7 +131,7 @@ func (rr *retryableRequest) answerOf(a httpAttempt) search.Answer {
 
 // bridge returns the response of [consistency.Request.Bridge] if no origin has the playlist, or else nil.
 func (rr *retryableRequest) bridge(best httpAttempt) *http.Response {
-	isMissing := best.res == nil || search.OfHTTP(best.res).Verdict == search.Lacks
+	isMissing := best.res == nil || rr.answerOf(best).Verdict == search.Lacks
 	if !isMissing || rr.req.Method != http.MethodGet {
 		return nil
 	}

@@ -19,6 +19,34 @@ var SelectingParameters = proxy.QueryFilter{
 	"_hls_*", "v", "ver", "version", "rev", "m", "start", "end", "lang", "quality", "format", "width", "height",
 }
 
+// credentialWords are substrings of header names that suggest a credential.
+var credentialWords = []string{
+	"token", "auth", "key", "secret", "signature", "ticket", "password", "credential", "session", "account",
+}
+
+// SuggestsCredential reports whether the name of a header other than Cookie is that of a credential for the origin.
+func SuggestsCredential(name string) bool {
+	name = strings.ToLower(name)
+	isInName := func(word string) bool { return strings.Contains(name, word) }
+	return slices.ContainsFunc(credentialWords, isInName) && !strings.HasPrefix(name, "proxy-")
+}
+
+// IsExpiredLink reports whether a status refuses the credential of req, as the 410 of nginx's secure_link does. Without
+// a credential, 410 means that the file is missing.
+func IsExpiredLink(req *http.Request, status int) bool {
+	if status != http.StatusGone {
+		return false
+	}
+	for name := range req.Header {
+		isPlayerID := name == "X-Playback-Session-Id" || name == "Cmcd-Session"
+		isKnown := name == "Cookie" || name == "Weir-Checked" // the cache's mark for the option credential
+		if isKnown || SuggestsCredential(name) && !isPlayerID {
+			return true
+		}
+	}
+	return SelectingParameters.Strip(req.URL.RawQuery) != ""
+}
+
 // Credentials is the value of the option credential: what identifies a viewer, and does not select the media.
 type Credentials struct {
 	Parameters proxy.QueryFilter

@@ -3,6 +3,7 @@ package search
 import (
 	"context"
 	"iter"
+	"net/http"
 	"slices"
 	"time"
 )
@@ -346,6 +347,9 @@ func (r *Race[T]) isSettled() bool {
 		if r.req.IsPatient && r.precedes(origin, r.best.Origin) {
 			return false
 		}
+	}
+	if r.best.Status == http.StatusGone { // the link has expired, wherever the stream or its session is
+		return true
 	}
 	// Many origins check credentials before they look for the stream.
 	isElsewhere := r.Location.isOwn && slices.Contains(r.Location.lacking, r.best.Origin) && len(r.replies) == 1

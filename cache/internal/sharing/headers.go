@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weir/cache/rules"
+	"weir/proxy/httprule"
 	"weir/proxy/outcome"
 )
 
@@ -50,18 +51,9 @@ func mayMatter(name string) bool {
 	return !isStrippedHeader(name) && !slices.Contains(irrelevantHeaders, name) && !strings.HasPrefix(name, "Sec-")
 }
 
-// credentialWords are substrings of header names that suggest a credential.
-var credentialWords = []string{
-	"token", "auth", "key", "secret", "signature", "ticket", "password", "credential", "session", "account",
-}
-
 // IsCredentialHeader reports whether a header other than Cookie probably carries a viewer's credential.
 func IsCredentialHeader(name string) bool {
-	if !mayMatter(name) || strings.HasPrefix(name, "Proxy-") {
-		return false
-	}
-	name = strings.ToLower(name)
-	return slices.ContainsFunc(credentialWords, func(word string) bool { return strings.Contains(name, word) })
+	return mayMatter(name) && httprule.SuggestsCredential(name)
 }
 
 // IsCredential is IsCredentialHeader, but includes Cookie.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/search"
 )
 
@@ -28,6 +29,7 @@ type nextHandlerWriter struct {
 	wasPresent    bool   // the file existed before, so a server error is passed on too
 	isPost        bool
 	isDenialFinal bool // 403 is the origin's verdict on the viewer, rather than a hidden 404
+	request       *http.Request
 
 	// hasStream reports whether the splitter should still try a request that the next mode has refused for lack of a
 	// viewer slot. A page needs no slot, and the viewer may already hold one for the stream.
@@ -61,6 +63,7 @@ func (s *Router) tryFile(
 	o = &nextHandlerWriter{ResponseWriter: w, header: w.Header().Clone(), wasPresent: s.files.present.Contains(key)}
 	o.isPost = r.Method == http.MethodPost
 	o.isDenialFinal = isPlaylist && !s.cfg.Feeds.IsSource(route.Stream) && !s.AcceptsPublishers(route.Stream)
+	o.request = r
 	o.hasStream = func() bool { return route.Stream == "" || route.IsPage() || s.IsKnown(route.Stream) }
 	checked := make(chan struct{})
 	timer := time.AfterFunc(s.FileTimeout, func() {
@@ -160,7 +163,7 @@ func (w *nextHandlerWriter) mayBeStream(code int) bool {
 	case code == http.StatusForbidden:
 		return !w.isDenialFinal
 	case isMissing(code):
-		return true
+		return !httprule.IsExpiredLink(w.request, code)
 	case code >= http.StatusInternalServerError:
 		return !w.wasPresent
 	case search.OfStatus(code) == search.Full:

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"net/http/httptest"
 	"strconv"
 	"strings"
 	"testing"
@@ -56,6 +57,15 @@ func TestRoutesKeepOrder(t *testing.T) {
 		}
 		if got != want {
 			t.Errorf("%s matches %q, want %q", name, got, want)
+		}
+	}
+}
+
+func TestExpiredLinkDoesNotLeaveTheURLToAStream(t *testing.T) {
+	for target, want := range map[string]bool{"/a.m3u8": true, "/a.m3u8?md5=x": false, "/a.flv?token=x": false} {
+		w := nextHandlerWriter{request: httptest.NewRequest("GET", target, nil)}
+		if got := w.mayBeStream(410); got != want || !w.mayBeStream(404) {
+			t.Errorf("%s: got %v", target, got)
 		}
 	}
 }
