@@ -170,6 +170,13 @@ func (m *Memory) probablyLacksQuery(r *Request) bool {
 	return r.CanAddQuery() && m.group(r.Key, r.Path).needsQuery.files > 0
 }
 
+// lacksRequired reports whether r leaves out a header that another fill has meanwhile found to be required.
+func (m *Memory) lacksRequired(r *Request) bool {
+	return !r.IsFromPeer && slices.ContainsFunc(m.requiredFor(r).names, func(name string) bool {
+		return r.withheld[name] != nil && r.Header[name] == nil
+	})
+}
+
 // IsPublic reports whether the last file of a group was served to a fill without anything of a viewer.
 func (m *Memory) IsPublic(k keys.Key, name string) bool { return m.group(k, name).isPublic }
 
@@ -183,6 +190,9 @@ func (m *Memory) Repeat(r *Request, res *http.Response, attempts *search.Attempt
 		return nil
 	}
 	d, spare := m.DenialOf(r.Key, r.Path, res.StatusCode, res.Header), attempts.Left()-r.reserve(attempts)
+	if d == MaybeDenied && m.lacksRequired(r) { // the viewer starts again with it, and needs the attempts for a search
+		return nil
+	}
 	if d == MaybeDenied && r.isDoubted && spare > 0 { // the doubt has just ended, and the search is still to be made
 		again := *r
 		return &again
@@ -390,7 +400,8 @@ func (m *Memory) Describe(r *Request) (facts []string) {
 func (r *Request) viewer() refusedViewer {
 	names := slices.Sorted(maps.Keys(r.withheld))
 	headers := rules.VariantOf(names, r.withheld) + rules.VariantOf(r.credentials, r.Header)
-	return refusedViewer{r.Client, GroupOf(r.Key, r.Path), CredentialsIn(r.ViewerQuery), r.identity, headers}
+	query := trackingParameters.Strip(CredentialsIn(r.ViewerQuery)) // a cache buster makes no new viewer
+	return refusedViewer{r.Client, GroupOf(r.Key, r.Path), query, r.identity, headers}
 }
 
 var pathSeed = maphash.MakeSeed()

@@ -5,6 +5,7 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"weir/cache/keys"
 	"weir/proxy/search"
@@ -46,6 +47,34 @@ func TestRepeatsFitTheBudget(t *testing.T) {
 		}
 		if repeats != wantRepeats || !r.IsOwn() || attempts.Left() == 0 {
 			t.Errorf("after %d attempts: %d repeats, %d left, header %v", spent, repeats, attempts.Left(), r.Header)
+		}
+	}
+}
+
+// When another fill ends the doubt about a 404, a search is worth its attempts only with the headers that it has found.
+func TestNoSearchWithoutRequiredHeader(t *testing.T) {
+	for required, wantRepeat := range map[string]bool{"Cookie": false, "User-Agent": true} {
+		m := NewMemory()
+		r := browse(m, "Cookie", "id=1")
+		m.update(r.Key, r.Path, func(g *group) { g.hidesDenials = true })
+		m.Prepare(r, new(search.Attempts))
+		m.Learn(m.Repeat(browse(m, required, "id=2"), forbidden, nil), ok)
+		next := m.Repeat(r, &http.Response{StatusCode: http.StatusNotFound}, nil)
+		if isRepeated := next != nil; isRepeated != wantRepeat {
+			t.Errorf("%s is required: repeated is %v, want %v", required, isRepeated, wantRepeat)
+		}
+	}
+}
+
+func TestRefusalOutlastsCacheBuster(t *testing.T) {
+	for query, want := range map[string]bool{"token=a&_=2": true, "token=b&_=1": false} {
+		m := NewMemory()
+		r := browse(m)
+		r.ViewerQuery = "token=a&_=1"
+		m.RecordRefusal(r)
+		r.ViewerQuery = query
+		if got := m.IsRefused(r, time.Time{}); got != want {
+			t.Errorf("%s: refused is %v, want %v", query, got, want)
 		}
 	}
 }
