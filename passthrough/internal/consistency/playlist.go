@@ -94,7 +94,7 @@ var (
 	// perViewerParams are query parameters that vary by viewer or time without selecting a different playlist. Any
 	// other parameter makes a playlist distinct, which at worst prevents a comparison.
 	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
-		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id"}
+		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id", "_", "cmcd"}
 )
 
 // SelectingQuery returns the parameters of u that may select a playlist.
