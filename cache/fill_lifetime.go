@@ -76,14 +76,18 @@ func (c *Cache) applyMediaRules(
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
-	if len(a.CachingHeader()["Authorization"]) > 0 && !v.Shared {
-		return v // an authorized response is shared only as far as the origin allows (RFC 9111 §3.5)
-	}
 	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
 	if !v.Explicit { // parsing the dates is 2% of the CPU of a small miss
 		r.FileAge, r.HasFileAge = m.fileAge()
 	}
-	return c.live.Adjust(r, v)
+	if len(a.CachingHeader()["Authorization"]) == 0 || v.Shared {
+		return c.live.Adjust(r, v)
+	}
+	// An authorized response is shared only as far as the origin allows (RFC 9111 §3.5), but must not freeze a stream.
+	if v.Store && cl.IsLive() {
+		v.Fresh = min(v.Fresh, c.live.Adjust(r, v).Fresh)
+	}
+	return v
 }
 
 // maxCoalescedSize is the largest response, in bytes, that is stored only to share it among concurrent requests. Larger
