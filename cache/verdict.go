@@ -146,7 +146,11 @@ func (c *Cache) testQuery(o *object, viewer netip.Addr) {
 		sharing.SetClient(req.Header, viewer)
 	}
 	res, err := c.fetchHeader(req)
-	if err != nil || res.StatusCode != http.StatusOK || sharing.ForbidsSharing(m.Class, res) {
+	if err != nil || sharing.IsFailure(res) { // that is no answer
+		time.AfterFunc(verdict.TTL, func() { o.isQueryTested.Store(false) })
+		return
+	}
+	if res.StatusCode != http.StatusOK || sharing.ForbidsSharing(m.Class, res) {
 		return
 	}
 	if res.ContentLength == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {

@@ -178,6 +178,29 @@ func TestQueryThatTheOriginIgnoresNeedsNoVerdict(t *testing.T) {
 	}
 }
 
+func TestQueryIsTestedAgainOnlyAfterAFailure(t *testing.T) {
+	for status, want := range map[int]int{http.StatusServiceUnavailable: 2, http.StatusForbidden: 1} {
+		inBubble(t, func(t bubble) {
+			o, tests := newCheckingOrigin("Etag", `"a"`, "Cache-Control", "max-age=86400"), make(chan bool, 10)
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				if req.URL.RawQuery == "" {
+					tests <- true
+					w.WriteHeader(status)
+					return
+				}
+				o.serve(w, req)
+			})
+			for viewer := range 4 {
+				r.getAs(viewer+1, "/a.mp4?t=good")
+				pass(verdict.TTL * 2 / 3)
+			}
+			if len(tests) != want {
+				t.Errorf("status %d: %d requests without the query, want %d", status, len(tests), want)
+			}
+		})
+	}
+}
+
 func TestAcceptedViewerDoesNotWaitForASilentOrigin(t *testing.T) {
 	for status, want := range map[int32]int{http.StatusGatewayTimeout: 200, http.StatusForbidden: 403} {
 		inBubble(t, func(t bubble) {
