@@ -1,7 +1,7 @@
 package searchtest
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -10,7 +10,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 	"testing"
@@ -41,6 +40,15 @@ const (
 	checksPerViewer        = 4 // in 30 s: with and without credentials, for each of two sessions
 )
 
+const (
+	// recoveryDelay is how long an edge may take to notice the end of an outage.
+	recoveryDelay = 10 * time.Second
+	// maxPlaylistAge is how old a live playlist may be. That of a frozen origin may reach maxFrozenAge: three target
+	// durations make a stall, and the other origins must then be seen to advance.
+	maxPlaylistAge = segmentDuration
+	maxFrozenAge   = 6 * segmentDuration
+)
+
 // verdictTTL is how long an edge may admit a credential after an origin has accepted it.
 const verdictTTL = 30 * time.Second
 
@@ -55,7 +63,7 @@ func TestEdgeDoesNoHarm(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { newFleet(t, rand.New(rand.NewPCG(seed, 0))).run() })
 			})
 			t.Run("trial", func(t *testing.T) {
-				synctest.Test(t, func(t *testing.T) { newTrial(t, rand.New(rand.NewPCG(seed, 1))).run() })
+				synctest.Test(t, func(t *testing.T) { drawTrial(t, seed).run() })
 			})
 		})
 	}
@@ -70,13 +78,17 @@ type trial struct {
 	edges    int
 	unkeyed  bool     // the operator's rule switches the check of a parameter off
 	declared []string // values of the option credential
+	origins  []*server
+	files    *server // the target of redirects
 }
 
 func newTrial(t *testing.T, r *rand.Rand) *trial {
-	x := &trial{t: t, policy: drawPolicy(r), accounts: drawAccounts(r), mode: pick(r, filled, filled, filled, proxied)}
+	x := &trial{t: t, policy: drawPolicy(r), mode: pick(r, filled, filled, filled, proxied)}
+	x.accounts = drawAccounts(r, x.policy)
 	x.edges = map[mode]int{filled: pick(r, 1, 1, 3), proxied: 1}[x.mode]
 	x.unkeyed = x.policy.Check == byToken && r.IntN(4) == 0
-	if !x.unkeyed && x.mode == filled && r.IntN(2) == 0 {
+	mayDeclare := !x.unkeyed && x.mode == filled && !x.policy.isPublic()
+	if mayDeclare && r.IntN(2) == 0 {
 		x.declared = strings.Fields(credentialOf(x.policy.Check) + " " + sessionCredentials[x.policy.Sessions])
 	}
 	return x
@@ -101,42 +113,59 @@ func (x *trial) failf(format string, args ...any) {
 }
 
 func (x *trial) newSite() *site {
-	return &site{policy: x.policy, accounts: x.accounts, began: time.Now()}
+	s := &site{policy: x.policy, accounts: x.accounts, began: time.Now()}
+	s.failing.Store(int32(s.Origins - 1))
+	return s
 }
 
 func (x *trial) run() {
 	alone := x.newSite()
-	direct := alone.runAudience(alone.direct)
+	direct, directVisits := alone.runAudience(alone.direct)
 	behind := x.newSite()
 	if *isTraced {
 		behind.log = x.t
 	}
 	edges := x.startEdges(behind)
-	plays := behind.runAudience(func(req *http.Request, from netip.Addr) *http.Response {
+	send := func(req *http.Request, from netip.Addr) *http.Response {
 		w, v := httptest.NewRecorder(), &proxy.Viewer{Addr: netip.AddrPortFrom(from, 1), Protocol: "http"}
 		edges[int(from.As4()[3])%len(edges)].serve(x.mode, w, req, v)
 		return w.Result()
-	})
+	}
+	plays, visits := behind.runAudience(send)
 	for i, p := range plays {
 		x.checkService(p, direct[i])
 		for _, got := range p.fetches {
 			x.checkProtection(p, got)
+			x.checkPlaylist(p, got)
+			x.checkSegment(p, got, plays)
 		}
 	}
 	x.checkCost(behind, alone, plays, direct)
 	x.checkShield(behind, plays)
+	x.checkPlaylistShield(behind)
+	time.Sleep(verdictTTL) // for prefetches and renewals to end
+	x.checkDeadLinks(behind, send)
+	for i, p := range visits {
+		x.checkApplication(p, directVisits[i])
+	}
+	x.checkSentOnce(behind, slices.Concat(plays, visits))
+	x.checkTrailerOutlastsOrigins(behind, send)
 }
 
 // startEdges starts the origins of s, and the edges in front of them.
 func (x *trial) startEdges(s *site) (edges []*edge) {
-	servers := newServers(s.Origins)
-	for n, o := range servers {
+	x.origins = newServers(s.Origins)
+	for n, o := range x.origins {
 		o.handler = s.handler(n)
-		if s.Failure == "down" && s.isOut(n, s.FailsAt) {
-			time.AfterFunc(s.FailsAt, func() { o.setDown(true) })
-			time.AfterFunc(s.FailsAt+s.FailsFor, func() { o.setDown(false) })
-		}
+		time.AfterFunc(s.FailsAt, func() {
+			if s.Failure == "down" && s.isOut(n, s.FailsAt) {
+				o.setDown(true)
+				time.AfterFunc(s.FailsFor, func() { o.setDown(false) })
+			}
+		})
 	}
+	x.files = newServers(1)[0]
+	x.files.handler = s.handler(-1)
 	var args []string
 	if s.Redirects {
 		args = append(args, "-origin", "http://"+fileServerHost+"#backup")
@@ -145,15 +174,14 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 		args = append(args, "-rule", "/#unkeyed=token")
 	}
 	if x.declared != nil {
-		args = append(args, "-rule", "/live/#credential="+strings.Join(x.declared, ",credential="))
+		args = append(args, "-rule", streamFolder+"#credential="+strings.Join(x.declared, ",credential="))
 	}
 	peers := simulated.Cluster{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.edges]}
 	listeners := map[string]*proxytest.PipeListener{}
 	peers.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return listeners[addr].Dial() }
 	for _, peers.Self = range peers.Edges {
-		e := newEdge(x.t, servers, nil, args...)
-		e.servers[fileServerHost] = newServers(1)[0]
-		e.servers[fileServerHost].handler = s.handler(-1)
+		e := newEdge(x.t, x.origins, nil, args...)
+		e.servers[fileServerHost] = x.files
 		if x.edges > 1 {
 			listeners[peers.Self+":80"] = e.join(peers)
 		}
@@ -178,29 +206,89 @@ func (e *edge) join(peers simulated.Cluster) *proxytest.PipeListener {
 	return l
 }
 
-// isSteady reports whether a viewer's lot at the origins is the same from some time before a fetch to its end. An edge
-// needs that time to notice the end of an outage.
-func (x *trial) isSteady(p *play, f, direct fetch) bool {
-	const recovery = 11 * time.Second
-	s := p.site
-	isUnavailable := s.FailsEverywhere || s.Holders == 1
-	isNearOutage := s.FailsFor > 0 && f.to >= s.FailsAt && f.from < s.FailsAt+s.FailsFor+recovery
-	return s.admits(direct.req, f.to) && !(isUnavailable && isNearOutage)
+// isNearOutage reports whether an origin fails during a fetch, or has just recovered.
+func (x *trial) isNearOutage(f *fetch) bool {
+	p := x.policy
+	return p.FailsFor > 0 && f.to >= p.FailsAt && f.from < p.FailsAt+p.FailsFor+recoveryDelay
 }
 
-// checkService asserts that a viewer who is served directly gets the same media through the edge.
+// isUnavailable is like isNearOutage, if no other origin has the stream.
+func (x *trial) isUnavailable(f *fetch) bool {
+	return x.isNearOutage(f) && (x.policy.FailsEverywhere || x.policy.Holders == 1)
+}
+
+// checkPlaylist asserts that a media playlist is complete and current, and has the origins' numbers.
+func (x *trial) checkPlaylist(p *play, got *fetch) {
+	if got.kind() != variantFile || !got.isServed() {
+		return
+	}
+	s, listed := p.site, got.listing().segments
+	isRenumbered := slices.ContainsFunc(listed, func(l listedSegment) bool {
+		return l.sequence != numberOf(l.url) || l.discontinuity != s.breaksUpTo(l.sequence)
+	})
+	if isRenumbered || len(listed) < window {
+		x.failf("at %v, %v gets a playlist that no origin has written:\n%s", got.from, p.Addr, got.body)
+	}
+	age := maxPlaylistAge
+	if s.Failure == "frozen" && x.isNearOutage(got) {
+		if got.from < p.sessionStart(got)+maxFrozenAge { // only reloads show that a playlist has stalled
+			return
+		}
+		age = maxFrozenAge
+	}
+	if last := listed[len(listed)-1].sequence; last < s.newest(got.from-age) && !x.isUnavailable(got) {
+		x.failf("at %v, %v gets a playlist that ends with %d instead of %d", got.from, p.Addr, last, s.newest(got.from))
+	}
+}
+
+// checkSegment asserts that a segment is intact. Except in a failover, it must come from the origin of its playlist.
+func (x *trial) checkSegment(p *play, got *fetch, plays []*play) {
+	if got.kind() != segmentFile || !got.isServed() {
+		return
+	}
+	encoder, _, _ := strings.Cut(got.body, " ")
+	if got.body != labelOf(encoder, numberOf(got.req.URL)) || got.size != segmentSize {
+		x.failf("at %v, %v gets the wrong media for %s: %.300s", got.from, p.Addr, got.req.URL, got.text)
+	}
+	isMixed := got.listedBy != "" && got.listedBy != encoder
+	if isMixed && !x.isNearOutage(got) && !x.isNearFailback(got, plays) {
+		x.failf("at %v, %v gets %s from %s, but its playlist from %s", got.from, p.Addr, got.req.URL, encoder,
+			got.listedBy)
+	}
+}
+
+// isNearFailback reports whether a viewer's playlist changes its origin after an outage, within a window of a fetch.
+// The cache then has segments of both origins.
+func (x *trial) isNearFailback(f *fetch, plays []*play) bool {
+	if x.mode != filled || x.policy.FailsFor == 0 || f.to < x.policy.FailsAt {
+		return false
+	}
+	return slices.ContainsFunc(plays, func(p *play) bool {
+		encoders := map[string]bool{}
+		for _, other := range p.fetches {
+			if other.listedBy != "" && (other.from-f.from).Abs() < window*segmentDuration {
+				encoders[other.listedBy] = true
+			}
+		}
+		return len(encoders) > 1
+	})
+}
+
+// checkService asserts that a viewer who is served directly is served through the edge.
 func (x *trial) checkService(p, direct *play) {
 	hasMissedURIs := false // a playlist has failed near an outage, so the viewer may lack its session or token
-	for n, got := range p.fetches {
-		want, isSegment := direct.fetches[n], path.Ext(got.req.URL.Path) == ".ts"
-		if path.Base(got.req.URL.Path) == "index.m3u8" && want.status == http.StatusOK {
+	for _, got := range p.fetches {
+		want := direct.counterpart(got)
+		if want == nil || !want.isServed() {
+			continue
+		}
+		if got.kind() == indexFile {
 			hasMissedURIs = false
 		}
 		switch {
-		case want.status/100 != 2:
-		case got.status/100 == 2 && (!isSegment || bytes.Equal(got.body, want.body)):
-		case !x.isSteady(p, got, want):
-			hasMissedURIs = hasMissedURIs || !isSegment
+		case got.isServed():
+		case x.isUnavailable(got), !p.site.admits(want.req, got.to):
+			hasMissedURIs = hasMissedURIs || got.kind() != segmentFile
 		case hasMissedURIs && !(p.site.hasSession(got.req) && p.site.admits(got.req, got.to)):
 		default:
 			x.failf("at %v, %v is served directly, but gets %d for %s: %.300s", got.from, p.Addr, got.status,
@@ -210,7 +298,7 @@ func (x *trial) checkService(p, direct *play) {
 }
 
 // checkProtection asserts that a viewer gets no other's credential, and nothing that the origins protect.
-func (x *trial) checkProtection(p *play, got fetch) {
+func (x *trial) checkProtection(p *play, got *fetch) {
 	s := p.site
 	for _, other := range x.accounts {
 		if other.Secret != "" && other.Secret != p.Secret && strings.Contains(got.text, other.Secret) {
@@ -226,14 +314,14 @@ func (x *trial) checkProtection(p *play, got fetch) {
 	if s.misdirected != "" {
 		x.failf("the file server has received %s", s.misdirected)
 	}
-	if got.status/100 != 2 || s.hasSession(got.req) && s.admits(got.req, max(0, got.from-verdictTTL-s.Delay)) {
+	if !got.isServed() || s.hasSession(got.req) && s.admits(got.req, max(0, got.from-verdictTTL-s.Delay)) {
 		return
 	}
 	isShareable := !slices.Contains([]string{"private", "no-store"}, s.CacheControl)
 	switch {
 	case x.mode == filled && x.declared == nil && strings.Contains(s.CacheControl, "public"):
 	case x.mode == filled && x.declared == nil && isShareable && (x.unkeyed || s.Check == byAddress):
-	case s.FailsFor > 0 && got.to >= s.FailsAt && p.ValidUntil > 0 && got.from < s.FailsAt+s.FailsFor+10*time.Second:
+	case x.isNearOutage(got) && s.Failure != "frozen" && p.ValidUntil > 0:
 		// It had been accepted, and may continue while the origins are down.
 	default:
 		x.failf("at %v, %v is refused directly, but gets %s: %.300s", got.from, p.Addr, got.req.URL, got.text)
@@ -245,58 +333,80 @@ func (x *trial) checkProtection(p *play, got fetch) {
 func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 	p, viewers, failures, shared := x.policy, len(x.accounts), 0, 0
 	for i, play := range plays {
-		for n, got := range play.fetches {
-			want := direct[i].fetches[n]
+		for _, got := range play.fetches {
+			want := cmp.Or(direct[i].counterpart(got), &fetch{})
 			if want.isFailure || got.isFailure {
 				failures++
 			}
-			if want.status/100 != 2 && got.status/100 == 2 && path.Ext(got.req.URL.Path) == ".ts" {
+			if !want.isServed() && got.isServed() && got.kind() == segmentFile {
 				shared++
 			}
 		}
 	}
-	origins := p.Origins
-	if p.Redirects {
-		origins++
-	}
+	origins := p.servers()
 	periods := int((steps*segmentDuration + verdictTTL - 1) / verdictTTL)
 	extraPerFailure := origins + min(origins-1, search.ExtraAttempts)
 	extra := x.edges*(extraPerStream+3*origins) + failures*extraPerFailure + viewers*periods*extraPerViewer
 	if p.Redirects { // the edge follows them
 		extra += shared
 	}
-	behind.mu.Lock()
-	defer behind.mu.Unlock()
-	if behind.requests > alone.requests+extra {
-		x.failf("the origins get %d requests through the edge, and %d directly; %d more are allowed", behind.requests,
-			alone.requests, extra)
+	requests, bytes := behind.cost(indexFile, variantFile, segmentFile, keyFile)
+	directRequests, directBytes := alone.cost(indexFile, variantFile, segmentFile, keyFile)
+	if requests > directRequests+extra {
+		x.failf("the origins get %d requests through the edge, and %d directly; %d more are allowed", requests,
+			directRequests, extra)
 	}
 	extra = segmentSize * (x.edges*extraSegmentsPerStream + viewers*extraSegmentsPerViewer + shared)
 	if x.declared != nil && p.IgnoresRange { // for the checks
 		extra += segmentSize * viewers * periods * checksPerViewer
 	}
-	if behind.bytes > alone.bytes+extra {
+	if bytes > directBytes+extra {
 		x.failf("the origins send %d bytes of media through the edge, and %d directly; %d more are allowed",
-			behind.bytes, alone.bytes, extra)
+			bytes, directBytes, extra)
 	}
 }
 
-// checkShield asserts that under the option credential, healthy origins send each segment about once.
+// checkShield asserts that the origins send each segment about once if the stream is public, and that healthy origins
+// do so under the option credential.
 func (x *trial) checkShield(s *site, plays []*play) {
-	if x.declared == nil || s.FailsFor > 0 || s.IgnoresRange || s.CacheControl == "no-store" || s.Sessions == wowza {
+	extra := len(plays) * extraSegmentsPerViewer
+	switch {
+	case x.mode == filled && s.isPublic():
+		extra = x.edges * extraSegmentsPerStream
+	case x.declared == nil, s.FailsFor > 0, s.IgnoresRange, s.CacheControl == "no-store", s.Sessions == wowza:
 		return
+	case x.edges > 1 && s.CacheControl == "no-cache" && !s.Validators:
+		return // the option overrides that only for listed segments, and their owner may not have seen the playlist
 	}
 	segments := map[string]bool{}
 	for _, p := range plays {
 		for _, f := range p.fetches {
-			if f.status/100 == 2 && path.Ext(f.req.URL.Path) == ".ts" {
+			if f.isServed() && f.kind() == segmentFile {
 				segments[f.req.URL.Path] = true
 			}
 		}
 	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if sent := s.bytes / segmentSize; sent > len(segments)+len(plays)*extraSegmentsPerViewer {
+	_, bytes := s.cost(segmentFile)
+	if sent := bytes / segmentSize; sent > len(segments)+extra {
 		x.failf("the origins send %d segments, of which %d are different", sent, len(segments))
+	}
+}
+
+// checkPlaylistShield asserts that healthy origins send a public playlist twice per target duration, once the edge has
+// had time to learn that it is the same for all viewers.
+func (x *trial) checkPlaylistShield(s *site) {
+	if x.mode != filled || !s.isPublic() || s.FailsFor > 0 {
+		return
+	}
+	const from, to = 50 * time.Second, steps * segmentDuration // all viewers play then
+	sent := 0
+	for _, e := range s.history() {
+		isCounted := e.at >= from && e.at < to
+		if isCounted && kindOf(e.url) == variantFile && e.status == http.StatusOK {
+			sent++
+		}
+	}
+	if limit := 1 + int(2*(to-from)/segmentDuration); sent > limit {
+		x.failf("the origins send the playlist %d times in %v, want at most %d", sent, to-from, limit)
 	}
 }

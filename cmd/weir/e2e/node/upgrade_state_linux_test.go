@@ -360,7 +360,7 @@ func TestUpgradeCarriesUnsavedState(t *testing.T) {
 	}
 }
 
-// What the last release had only in memory is saved after an upgrade, and the next process inherits the lock.
+// What a release had only in memory is saved after an upgrade, and the next process inherits the lock.
 func TestUpgradeSavesInheritedState(t *testing.T) {
 	harness.ForEachReleaseSince(t, 4, func(t *testing.T, older string) {
 		r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, older)}
