@@ -21,11 +21,15 @@ import (
 type documentMode uint8
 
 const (
-	notDocument    documentMode = iota
-	coldDocument                // by a personal fill, unless that of another viewer is about to show more
-	ownDocument                 // by a personal fill
-	sharedDocument              // by a shared fill
+	notDocument        documentMode = iota
+	coldDocument                    // by a personal fill, unless that of another viewer is about to show more
+	ownDocument                     // by a personal fill
+	sharedDocument                  // by a shared fill
+	cookielessDocument              // likewise, without the viewer's cookies, because a fresh copy does not vary by them
 )
+
+// maxColdWait limits the wait for another viewer's personal fill, which may be a long poll.
+const maxColdWait = 5 * time.Second
 
 // A finding is what a fill has shown about sharing a URL. It holds for uncacheableTTL.
 type finding struct {
@@ -66,15 +70,17 @@ func (m *objectMetadata) isMedia() bool {
 }
 
 // provesStorable reports whether a response justifies a shared fill, which has the rights of the edge's network. An
-// error or a redirect does not, since it may be a refusal. Nor does an ETag alone: web frameworks add one to every
-// response, and each viewer would cost the origin a request anyway.
+// error or a temporary redirect does not, since it may be a refusal. Nor does an ETag without Cache-Control, which web
+// frameworks add to every response.
 func (m *objectMetadata) provesStorable() bool {
 	v := &m.Verdict
-	if !v.Store || v.Brief || m.Status >= http.StatusMultipleChoices {
+	isMoved := m.Status == http.StatusMovedPermanently || m.Status == http.StatusPermanentRedirect
+	if !v.Store || v.Brief || m.Status >= http.StatusMultipleChoices && !isMoved {
 		return false
 	}
 	hasLifetime := !v.NoCache && max(v.Fresh, v.SWR) > 0
-	return hasLifetime || m.Header["Last-Modified"] != nil || m.isMedia()
+	isRevalidated := m.Header["Last-Modified"] != nil || m.Header["Etag"] != nil && m.Header["Cache-Control"] != nil
+	return hasLifetime || isRevalidated || m.isMedia()
 }
 
 // asksForDocument reports whether a viewer requests something that neither its name nor a manifest shows to be media,
@@ -104,12 +110,13 @@ func (v *viewerRequest) tryServeDocument(q *lookupRequest, now time.Time) (serve
 	}
 	copies := c.store.table.variants(v.key.ID)
 	isOwnHit := f.isServable() && m.isPersonal() && !m.mayBeBroadcast()
-	if !isOwnHit && slices.ContainsFunc(copies, func(o *object) bool { return o.meta.Load().isMedia() }) {
+	isMedia := func(o *object) bool { return o.meta.Load().isMedia() && o.meta.Load().provesStorable() }
+	if !isOwnHit && slices.ContainsFunc(copies, isMedia) {
 		v.document = notDocument
 		delete(v.req.Header, sharing.ViewerHeader)
 		return v.tryServe(q)
 	}
-	isForViewer := f.isApplicable && f.denial == sharing.NotDenied && !(v.isWarming() && m.isPersonal())
+	isForViewer := f.isApplicable && v.canUseCopy(m)
 	if !isForViewer || f.usability != rules.Usable {
 		v.document = v.chooseDocumentMode(copies)
 	}
@@ -122,8 +129,19 @@ func (v *viewerRequest) tryServeDocument(q *lookupRequest, now time.Time) (serve
 	case q.directives.OnlyIfCached:
 		v.respondError(http.StatusGatewayTimeout, "Not Cached")
 		return true
+	case o == nil && v.document == ownDocument && v.req.Header["If-None-Match"] != nil: // a fill would get the body
+		v.forward("request", nil)
+		return true
 	}
 	return v.serveFromOrigin(&f, q.directives, now)
+}
+
+// canUseCopy rules out the errors that a peer's fill has got, and a personal copy for warming.
+func (v *viewerRequest) canUseCopy(m *objectMetadata) bool {
+	if m.isPersonal() {
+		return !v.isWarming()
+	}
+	return m.provesStorable()
 }
 
 // chooseDocumentMode decides on the next fill. copies are all objects of the URL.
@@ -135,12 +153,20 @@ func (v *viewerRequest) chooseDocumentMode(copies []*object) documentMode {
 		isStorableForViewer := m.Verdict.Shared || h["Cookie"] == nil && h["Authorization"] == nil
 		return (!isOwn || v.isWarming()) && isStorableForViewer && m.provesStorable()
 	}
+	isFreshWithoutCookies := func(o *object) bool {
+		m := o.meta.Load()
+		isFresh := m.isPersonal() && m.usability(time.Now(), noDirectives) == rules.Usable
+		return isFresh && m.provesStorable() && !slices.ContainsFunc(m.Vary, sharing.IsCredential)
+	}
+	hasOnlyCookies := h["Cookie"] != nil && h["Authorization"] == nil
 	hasOwnLink := found.client == sharing.ClientOf(v.req) && sharing.MayHaveCredential(v.req.URL.RawQuery)
 	switch {
 	case v.needsOwnFill, found.result == foundRestricted:
 		return ownDocument
 	case slices.ContainsFunc(copies, isProof), found.result == foundStorable && (!hasOwnLink || v.isWarming()):
 		return sharedDocument
+	case hasOnlyCookies && selectVariant(copies, h) == nil && slices.ContainsFunc(copies, isFreshWithoutCookies):
+		return cookielessDocument
 	case found.result != foundNothing, v.hasAwaitedProbe:
 		return ownDocument
 	}
@@ -148,11 +174,16 @@ func (v *viewerRequest) chooseDocumentMode(copies []*object) documentMode {
 }
 
 func (v *viewerRequest) documentRequest() *fillRequest {
+	req := v.req
+	if v.document == cookielessDocument {
+		req = req.Clone(req.Context())
+		delete(req.Header, "Cookie")
+	}
 	a := &fillRequest{
-		Request: sharing.NewDocumentRequest(v.req, v.c.edgeFor(v.req)), trace: outcome.TraceOf(v.req.Context()),
+		Request: sharing.NewDocumentRequest(req, v.c.edgeFor(v.req)), trace: outcome.TraceOf(v.req.Context()),
 		directives: rules.DirectivesOf(v.req.Header), isBackground: v.isWarming(),
 	}
-	if v.document != sharedDocument {
+	if v.document == coldDocument || v.document == ownDocument {
 		a.awaitsOthers = v.document == coldDocument && a.IsPublic()
 		a.MakePersonal(v.req.Header)
 	}
@@ -214,7 +245,7 @@ func (t *fillResponse) storeDocument(m *objectMetadata) {
 // endSharing finishes a shared fill whose response is not for all. Its viewers make personal fills.
 func (t *fillResponse) endSharing() {
 	a := t.request
-	if a.IsAnonymous() {
+	if !a.IsForLeader() || a.LacksTokens() { // otherwise the response may concern only the leader
 		t.recordFinding(a.Key.ID, foundRestricted)
 	}
 	if t.cached != nil && !a.IsForLeader() && !t.cached.meta.Load().isPersonal() {

@@ -53,6 +53,8 @@ func TestDocumentReachesTheOriginOnceWithItsViewer(t *testing.T) {
 		{302, []string{"Cache-Control", "max-age=60", "Location", "/login"}},
 		{400, nil}, {401, nil}, {403, nil}, {404, nil}, {410, nil}, {429, nil}, {500, nil},
 		{403, []string{"Cache-Control", "max-age=60"}},
+		{302, []string{"Cache-Control", "max-age=60", "Content-Type", "video/mp4"}},
+		{403, []string{"Cache-Control", "max-age=60", "Content-Type", "image/png"}},
 	} {
 		for _, name := range []string{"/control/drop", "/slides.zip", "/1.key"} {
 			t.Run(fmt.Sprint(name, c), func(t *testing.T) {
@@ -258,5 +260,69 @@ func TestInterimResponsesReachOnlyTheirViewer(t *testing.T) {
 				t.Errorf("viewer %d got %v, %v", i, got, err)
 			}
 		})
+	})
+}
+
+func TestDocumentsThatASecondViewerShares(t *testing.T) {
+	for _, c := range []struct {
+		status            int
+		response, request []string
+		isShared          bool
+	}{
+		{200, []string{"Cache-Control", "no-cache", "Etag", `"a"`}, nil, true},
+		{301, []string{"Cache-Control", "max-age=60", "Location", "/b"}, nil, true},
+		{200, []string{"Cache-Control", "max-age=60"}, []string{"Cookie", "a=b"}, true},
+		{200, []string{"Cache-Control", "max-age=60", "Vary", "Cookie"}, []string{"Cookie", "a=b"}, false},
+		{200, []string{"Cache-Control", "max-age=60"}, []string{"Authorization", "a"}, false},
+	} {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, echoViewer(c.status, c.response...))
+			r.getAs(1, "/a")
+			if got := r.getAs(2, "/a", c.request...).body; (got == anonymousEcho) != c.isShared {
+				t.Errorf("%v: got %s", c, got)
+			}
+		})
+	}
+}
+
+func TestViewerRevalidatesAnUnsharedDocumentItself(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText("page", "Etag", `"a"`))
+		r.getAs(1, "/a")
+		r.expect(r.getAs(2, "/a", "If-None-Match", `"a"`), 304, "", "fwd-status=304")
+	})
+}
+
+func TestLongPollDoesNotWaitForThatOfAnotherViewer(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, func(http.ResponseWriter, *http.Request) { pass(25 * time.Second) })
+		expectWait(t, 25*time.Second+maxColdWait, func() { together(3, func(i int) { r.getAs(i, "/poll") }) })
+		expectWait(t, 25*time.Second, func() { together(3, func(i int) { r.getAs(i, "/poll") }) })
+	})
+}
+
+func TestRefusalOfOneViewerDoesNotEndSharing(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if req.Header.Get("X-Forwarded-For") == viewerAddr(1) {
+				w.WriteHeader(http.StatusForbidden)
+			}
+			serveText("page", "Cache-Control", "max-age=60")(w, req)
+		})
+		for i := range 10 {
+			r.getAs(i, "/a?id=12")
+		}
+		r.expectOriginRequests("", 3)
+	})
+}
+
+func TestAcceptedViewerGetsADownloadOfASilentOrigin(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		o := &delayedOrigin{next: serveText("file", "Cache-Control", "max-age=600")}
+		r := startCache(t, o.serve)
+		r.get("/a.zip?md5=x")
+		pass(time.Minute)
+		o.delay.Store(int64(2 * staleWait))
+		expectWait(t, staleWait, func() { r.expect(r.get("/a.zip?md5=x"), 200, "file", "stale") })
 	})
 }

@@ -208,7 +208,9 @@ func (v *viewerRequest) canStandIn(f *lookupResult, d rules.RequestDirectives, n
 	isMedia := m.Status == http.StatusOK && v.c.hasMediaRules(m.Class) && !m.Class.IsLive()
 	// A purge or a restart of the stream leaves no lifetime, and a file that may have been incomplete gets a short one.
 	isTrusted := m.Verdict.Fresh > live.MinCompleteAge || m.Verdict.Fresh > 0 && m.Verdict.Explicit
-	if !isMedia || !isTrusted || !v.mayContinue(m, now) {
+	lacksOnlyVerdict := m.Status == http.StatusOK && m.age(now) < m.Verdict.Fresh && !m.Class.IsLive()
+	isCandidate := isMedia && isTrusted || lacksOnlyVerdict
+	if !isCandidate || !v.mayContinue(m, now) {
 		return false
 	}
 	u := f.object.Usage()

@@ -281,11 +281,19 @@ func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, time
 	if !a.isBackground {
 		f.demand.Promote()
 	}
+	isColdWait := !first && a.awaitsOthers && timeout == nil
+	if isColdWait {
+		timeout = time.After(maxColdWait)
+	}
 	res, end := v.waitForFill(f, first, timeout)
 	switch end {
 	case viewerLeft:
 		panic(http.ErrAbortHandler)
 	case waitTimedOut:
+		if isColdWait {
+			v.hasAwaitedProbe = true
+			return false
+		}
 		v.hasWaited = true
 		if !m.Class.IsLive() { // canStandIn may no longer hold
 			c.noteSilence()
