@@ -370,8 +370,8 @@ func (t *fillResponse) publish(o *object) {
 		// Delay the invalidation, so that the waiting viewers have time to start reading o.
 		time.AfterFunc(store.OrphanTimeout, func() { bg.protect(o.Invalidate) })
 	}
+	t.c.purges.applyRecent(o, m) // first, or a waiter's next request could still hit
 	close(t.done)
-	t.c.purges.applyRecent(o, m)
 }
 
 // isICY reports whether a response comes from an Icecast or SHOUTcast stream.
