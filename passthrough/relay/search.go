@@ -38,6 +38,8 @@ func answerOf(req *wire.Request, res *wire.Response, err error) search.Answer {
 	switch proxy.Refused(err).Reason {
 	case proxy.OriginRefused:
 		return search.Answer{Verdict: search.Refuses, IsLogin: true}
+	case proxy.UnknownFeature:
+		return search.Answer{Verdict: search.Refuses}
 	case proxy.Full:
 		return search.Answer{Verdict: search.Full}
 	}

@@ -72,6 +72,9 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, tx *originTransacti
 			for _, s := range silent { // another origin responded, so the request did not cause these failures
 				s.link.Fail(s.cause())
 			}
+			if describesBackChannel(tx.req) && !mayOfferBackChannel(res) {
+				return errNoBackChannel
+			}
 			return uc.finishTransaction(tx, res)
 		case err == nil:
 			if redirects++; redirects > maxRedirects {

@@ -26,7 +26,7 @@ func (t *track) bindUDP(uc *upstreamConn, client [2]int) error {
 	for kind := range t.latches {
 		t.latches[kind] = newSymmetricRTPLatch(t.conn.rc.RemoteAddr(), client[kind])
 	}
-	t.backChannel = uc.currentSDP().BackChannel()
+	t.backChannel = uc.currentSDP().BackChannel() && uc.canSendMedia()
 	return nil
 }
 

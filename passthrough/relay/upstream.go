@@ -177,6 +177,9 @@ func (uc *upstreamConn) send(tx *originTransaction) error {
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
+	if requiresBackChannel(tx.req) && !uc.canSendMedia() {
+		return errNoBackChannel
+	}
 	if err := uc.enqueue(tx); err != nil {
 		return err
 	}

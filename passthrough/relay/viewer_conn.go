@@ -1,6 +1,7 @@
 package relay
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -202,7 +203,7 @@ func (c *viewerConn) readLoop(ctx context.Context) error {
 	}
 }
 
-// handleRequest processes one request from the viewer. An error closes the connection.
+// handleRequest processes one request from the viewer. An error ends its use of the connection.
 func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error {
 	select {
 	case c.slots <- struct{}{}:
@@ -222,6 +223,9 @@ func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error
 	}
 	refusal := proxy.Refused(err)
 	c.refuse(tx, refusal)
+	if errors.Is(err, errNoBackChannel) && c.release() {
+		return err
+	}
 	if refusal.Reason == proxy.BadRequest {
 		c.reportAbuse()
 		return err
@@ -243,7 +247,8 @@ func (c *viewerConn) refuse(tx *originTransaction, r *proxy.Refusal) {
 	outcome.Of(c.relay.Env.Gate).Refuse(c.rc.Viewer, tx.req.Method, r)
 	res := r.Response(tx.req)
 	if r.Reason == proxy.UnknownFeature {
-		res.Header.Add("Unsupported", strings.Join(unsupportedOptions(tx.req.Header), ", "))
+		options := strings.Join(unsupportedOptions(tx.req.Header), ", ")
+		res.Header.Add("Unsupported", cmp.Or(options, backChannelOption))
 	}
 	c.respond(tx, res)
 }
@@ -281,7 +286,12 @@ func (c *viewerConn) forward(ctx context.Context, tx *originTransaction) error {
 	if tx.upstream = uc; uc != nil && uc.hasSessions() {
 		return tx.upstream.forward(ctx, tx)
 	}
-	return c.forwardSessionless(ctx, tx)
+	err = c.forwardSessionless(ctx, tx)
+	if err != nil && describesBackChannel(tx.req) { // a shared pull may serve the viewer even if the origin is full
+		c.log.Debug("no back channel", zap.Error(err))
+		return errNoBackChannel
+	}
+	return err
 }
 
 // validate rejects requests that must never reach an origin.
@@ -416,6 +426,10 @@ func (c *viewerConn) handleFrame(f *wire.Frame) {
 	}
 	rt := uc.routes.Load()
 	if to := rt.up[f.Channel]; to >= 0 && rt.down[to].track.session.playing.Load() {
+		isReport := rt.down[to].kind == 1 && isRTCP(f.Payload)
+		if !isReport && !uc.canSendMedia() { // some cameras set up a back channel without Require
+			return
+		}
 		c.frameBuf = append(c.frameBuf[:0], '$', byte(to), byte(len(f.Payload)>>8), byte(len(f.Payload)))
 		c.frameBuf = append(c.frameBuf, f.Payload...)
 		rt.down[to].splicer.rewriteFeedback(rt.down[to].kind, c.frameBuf[4:])

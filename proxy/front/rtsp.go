@@ -10,11 +10,13 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/wire"
 )
 
@@ -40,9 +42,18 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.closeRTSP(c, cancel)
-	if rc := f.admitRTSP(ctx, c, tunnel); rc != nil {
+	for rc := f.admitRTSP(ctx, c, tunnel); rc != nil; rc = f.readmitRTSP(ctx, c, rc) {
 		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &abortableRequest{cancel: cancel}), rc)
 	}
+}
+
+// readmitRTSP is admitRTSP after the handler has returned. It returns nil unless that has released the connection.
+func (f *Front) readmitRTSP(ctx context.Context, c *conn, rc *proxy.RTSPConn) *proxy.RTSPConn {
+	old, ok := rc.Conn.(*rtspConn)
+	if !ok || !old.isReleased.Load() || old.SetWriteDeadline(time.Time{}) != nil {
+		return nil
+	}
+	return f.admitRTSP(ctx, c, func() net.Conn { return old.Conn })
 }
 
 func (f *Front) closeRTSP(c *conn, cancel context.CancelFunc) {
@@ -276,9 +287,23 @@ type rtspConn struct {
 	socket      *conn
 	idleTimeout time.Duration
 	replay      []byte // returned first by Read; owned by the reading goroutine
+	isReleased  atomic.Bool
 
 	mu           sync.Mutex // also held while the socket's deadline is set, to keep them in order
 	readDeadline time.Time  // set by the handler; zero for none
+}
+
+var _ optional.Releaser = (*rtspConn)(nil)
+
+// Release implements optional.Releaser.
+func (c *rtspConn) Release() { c.isReleased.Store(true) }
+
+// Close implements [net.Conn].
+func (c *rtspConn) Close() error {
+	if c.isReleased.Load() {
+		return nil
+	}
+	return c.Conn.Close()
 }
 
 // Read implements [net.Conn]. It is not safe for concurrent use.

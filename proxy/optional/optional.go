@@ -33,3 +33,7 @@ type Syncer interface{ Sync(context.Context) }
 
 // A PartError is the error of a failed readiness check, and names the part that has failed.
 type PartError interface{ Part() string }
+
+// A Releaser is the Conn of a proxy.RTSPConn that a mode can give up between two requests. After Release, Close leaves
+// it open, and once the mode has returned, the next request passes admission control and the handler chain anew.
+type Releaser interface{ Release() }

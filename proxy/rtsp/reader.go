@@ -54,6 +54,9 @@ func (r *Reader) Wait() error {
 	}
 }
 
+// HasInput reports whether the Reader holds bytes that Next has not returned yet.
+func (r *Reader) HasInput() bool { return r.pending > 0 || r.pooled != nil && !r.pooled.isEmpty() }
+
 // Next reads a message like [wire.Reader.Next]. The result is valid until the next call.
 func (r *Reader) Next() (any, error) {
 	if r.pending == 0 {

@@ -35,18 +35,19 @@ type Metadata struct {
 
 // An Endpoint is one URL of a source, with the options that apply only to that URL.
 type Endpoint struct {
-	URL         string   `json:"url,omitempty"`       // with credentials; it may end in #options of its own
-	Transport   string   `json:"transport,omitempty"` // for RTSP: tcp, udp or auto; empty means -splitter.transport
-	Max         int      `json:"max,omitempty"`       // session limit
-	Program     int      `json:"program,omitempty"`   // of a multi-program transport stream
-	Variants    int      `json:"variants,omitempty"`  // the most variants of an HLS source to pull
-	Probe       string   `json:"probe,omitempty"`
-	Interface   string   `json:"interface,omitempty"`
-	CA          string   `json:"ca,omitempty"`
-	Fingerprint string   `json:"fingerprint,omitempty"`
-	Headers     []string `json:"headers,omitempty"`  // each as "Name: value"
-	PageURL     string   `json:"page_url,omitempty"` // the pageUrl of RTMP's connect command
-	SWFURL      string   `json:"swf_url,omitempty"`  // its swfUrl
+	URL          string   `json:"url,omitempty"`       // with credentials; it may end in #options of its own
+	Transport    string   `json:"transport,omitempty"` // for RTSP: tcp, udp or auto; empty means -splitter.transport
+	Max          int      `json:"max,omitempty"`       // session limit
+	Program      int      `json:"program,omitempty"`   // of a multi-program transport stream
+	Variants     int      `json:"variants,omitempty"`  // the most variants of an HLS source to pull
+	Probe        string   `json:"probe,omitempty"`
+	Interface    string   `json:"interface,omitempty"`
+	CA           string   `json:"ca,omitempty"`
+	Fingerprint  string   `json:"fingerprint,omitempty"`
+	Headers      []string `json:"headers,omitempty"`  // each as "Name: value"
+	PageURL      string   `json:"page_url,omitempty"` // the pageUrl of RTMP's connect command
+	SWFURL       string   `json:"swf_url,omitempty"`  // its swfUrl
+	AllowsWrites bool     `json:"writes,omitempty"`   // any viewer's writes get the credentials in URL
 }
 
 // Options declares the options of a source, in the order in which Target writes them. The balancer adds the checks that
@@ -76,6 +77,7 @@ func (c *Config) Options() pathrule.Options {
 		{Name: "header", Key: "headers", Kind: pathrule.Headers, Value: list(&c.Headers), Arg: "Name: value"},
 		{Name: "page-url", Key: "page_url", Value: text(&c.PageURL), Arg: "URL", Help: "RTMP's pageUrl"},
 		{Name: "swf-url", Key: "swf_url", Value: text(&c.SWFURL), Arg: "URL", Help: "RTMP's swfUrl"},
+		{Name: "writes", Kind: pathrule.Switch, Value: pathrule.Bool(&c.AllowsWrites), Help: "any viewer may talk back"},
 		{
 			Name: "audio", Kind: pathrule.List, Value: list(&c.Audio), Check: checkAudio,
 			Arg: "2:es", Help: "the language of a track, or off",
@@ -91,7 +93,7 @@ func (c *Config) Options() pathrule.Options {
 // endpointOptions are the options that set a field of Endpoint.
 var endpointOptions = []string{
 	"transport", "max", "program", "variants", "probe", "interface", "ca", "fingerprint", "header", "page-url",
-	"swf-url",
+	"swf-url", "writes",
 }
 
 func checkLine(text string) error {

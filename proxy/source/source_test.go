@@ -26,7 +26,7 @@ func FuzzParse(f *testing.F) {
 	f.Add("a,always #@%\n\xff")
 	f.Fuzz(func(t *testing.T, s string) {
 		Parse(s)
-		e := Endpoint{"rtsp://u:p%40@cam", s, 1, 2, 3, s, s, s, s, []string{s, "A: b"}, s, s}
+		e := Endpoint{"rtsp://u:p%40@cam", s, 1, 2, 3, s, s, s, s, []string{s, "A: b"}, s, s, true}
 		want := Config{Endpoint: e, Metadata: Metadata{s, s, s, s}, Backups: []Endpoint{e, {URL: "udp://@:5004"}}}
 		target := want.Target()
 		if got := Parse(target); !reflect.DeepEqual(got, want) || len(strings.Fields(target)) != 1 {

@@ -93,6 +93,10 @@ func (c *Entry) readOptions(text string, as role) []error {
 	problems := r.options(as).Parse(text)
 	c.Max, c.Variants, c.Always = r.config.Max, r.config.Variants, c.Always || r.config.Always
 	c.PageURL, c.SWFURL = r.config.PageURL, r.config.SWFURL
+	c.AllowsWrites = c.AllowsWrites || r.config.AllowsWrites
+	if r.config.AllowsWrites && !c.IsRTSP() {
+		problems = append(problems, errors.New("writes: only for rtsp:// and rtsps://"))
+	}
 	if r.config.Fallback && slices.Contains(r.config.Audio, "off") {
 		problems = append(problems, errors.New("fallback: not valid with audio=off, which would mute publishers"))
 	}
