@@ -14,6 +14,7 @@ import (
 	"github.com/google/uuid"
 	"go.uber.org/zap"
 	"golang.org/x/sync/singleflight"
+	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/pathrule"
@@ -111,6 +112,8 @@ type authHook struct {
 	inFlight chan struct{} // semaphore for requests to the hook
 	cache    *hookCache
 	breaker  hookCircuitBreaker
+
+	codeWarning rate.Sometimes
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -134,7 +137,8 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return &authHook{
-		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
+		codeWarning: rate.Sometimes{Interval: time.Minute},
+		url:         u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
 		breaker: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
 	}, nil

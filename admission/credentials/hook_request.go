@@ -125,6 +125,7 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	respBody, _ := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
 	switch class := res.StatusCode / 100; class {
 	case 2:
+		h.warnOfErrorCode(respBody)
 		return parseHookAllow(res.Header, q)
 	case 4:
 		logged := q.Path
@@ -136,6 +137,22 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		return hookDenial(res.StatusCode, q), nil
 	}
 	return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
+}
+
+// warnOfErrorCode warns if the body of an approval is a refusal for SRS: an error code, alone or in a JSON object.
+func (h *authHook) warnOfErrorCode(body []byte) {
+	var result struct{ Code json.Number }
+	if json.Unmarshal(body, &result) != nil {
+		result.Code = json.Number(bytes.TrimSpace(body))
+	}
+	code, err := result.Code.Int64()
+	if err != nil || code == 0 || code/100 == 2 {
+		return
+	}
+	h.codeWarning.Do(func() {
+		h.log.Warn("auth hook sent an error code with a 2xx status, which admits the client; refuse with status 403",
+			zap.Int64("code", code))
+	})
 }
 
 // parseHookAllow parses the X-Admit-* headers of an approval. An invalid header fails the whole response, because

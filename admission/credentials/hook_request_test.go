@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/netip"
 	"testing"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -103,4 +105,21 @@ func TestHookPath(t *testing.T) {
 	f("/music/caf\xe9 1.mp3", "music/caf%E9%201.mp3")
 	f("/music/caf\xe8 1.mp3", "music/caf%E8%201.mp3")
 	f("/music/café 1.mp3", "music/café 1.mp3")
+}
+
+func TestApprovalWithErrorCodeGetsAWarning(t *testing.T) {
+	for body, want := range map[string]int{
+		`{"code":403}`: 1, `{"code":"-1"}`: 1, "1\n": 1,
+		`{"code":0}`: 0, `{"code":200}`: 0, `{"code":"ok"}`: 0, `{"user":{"code":7}}`: 0, "0": 0, "OK": 0, "": 0,
+	} {
+		s := newHookServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) })
+		core, logs := observer.New(zap.WarnLevel)
+		c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout}, zap.New(core))
+		proxytest.Must(t, err)
+		proxytest.Go(t, c.Run)
+		proxytest.Must(t, c.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1), time.Now()))
+		if logs.Len() != want {
+			t.Errorf("%q: %d warnings, want %d", body, logs.Len(), want)
+		}
+	}
 }
