@@ -175,7 +175,7 @@ func (g *Gate) redirectTo(edge string, v *proxy.Viewer) error {
 func canRedirect(v *proxy.Viewer) bool {
 	grant, ok := v.Grant.(*credentials.Grant)
 	hasLogin := ok && v.Protected && v.Subject != v.Certificate
-	needsPassword := v.Authorization != "" || hasLogin && grant.URLToken() == ""
+	needsPassword := v.Authorization != "" || hasLogin && grant.RedirectToken(v) == ""
 	return v.CanRedirect && !v.Publish && !needsPassword
 }
 
@@ -183,12 +183,12 @@ func canRedirect(v *proxy.Viewer) bool {
 func credentialParameter(v *proxy.Viewer) string {
 	grant, ok := v.Grant.(*credentials.Grant)
 	switch {
-	case !ok, grant.URLToken() == "", roster.WithoutMark(v.CredentialQuery()) != "":
+	case !ok, grant.RedirectToken(v) == "", roster.WithoutMark(v.CredentialQuery()) != "":
 		return ""
 	case grant.Token == "" && (v.Route.IsPage() || playlist.Of(v.Path) == playlist.Page):
 		return "" // people share what the address bar shows, and a browser can ask for the password again
 	}
-	return v.Taken.Parameters[0] + "=" + url.QueryEscape(grant.URLToken())
+	return v.Taken.Parameters[0] + "=" + url.QueryEscape(grant.RedirectToken(v))
 }
 
 // consumeMark treats the mark of a redirect like a token, which keeps it from cache keys, stream names and origins.

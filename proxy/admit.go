@@ -110,6 +110,8 @@ type Viewer struct {
 
 	// CanRedirect reports that the request may be redirected to another edge.
 	CanRedirect bool
+	// HasStreamToken reports that a redirect would carry a user's token for one stream, which older edges refuse.
+	HasStreamToken bool
 	// Site is the Origin header of such a request.
 	Site string
 }

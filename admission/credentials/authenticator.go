@@ -68,7 +68,7 @@ type passwordAuthenticator interface {
 	digest(v *proxy.Viewer, now time.Time) (*Grant, error)
 	challenges(protocol string, now time.Time, addr netip.Addr) []string
 	has(name string) bool
-	issueToken(name, password string) string
+	issueToken(name, password, stream string) string
 	token(ctx context.Context, text string, from netip.Addr) (*Grant, error)
 }
 
@@ -234,7 +234,7 @@ func (c *Authenticator) authenticate(ctx context.Context, v *proxy.Viewer, query
 		err = c.authorize(ctx, v, &s, query, now)
 	}
 	if err != nil {
-		return classifyRefusal(err, s.isPresent())
+		return classifyRefusal(err, s.isGuess(v.Authorization))
 	}
 	return nil
 }
@@ -247,15 +247,15 @@ var (
 	ErrChallenged = errors.New("authentication required")
 )
 
-// classifyRefusal adds ErrBad to an Unauthorized refusal if the request had credentials, and ErrChallenged if it had
+// classifyRefusal adds ErrBad to an Unauthorized refusal if the request may be a guess, and ErrChallenged if it is
 // none or its Digest nonce was stale.
-func classifyRefusal(err error, shown bool) error {
+func classifyRefusal(err error, isGuess bool) error {
 	r := *proxy.Refused(err)
 	if r.Reason != proxy.Unauthorized {
 		return &r
 	}
 	mark := ErrBad
-	if !shown || slices.ContainsFunc(r.Challenges, func(c string) bool { return strings.Contains(c, "stale=true") }) {
+	if !isGuess || slices.ContainsFunc(r.Challenges, func(c string) bool { return strings.Contains(c, "stale=true") }) {
 		mark = ErrChallenged
 	}
 	if r.Err != nil {

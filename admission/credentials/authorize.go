@@ -46,10 +46,11 @@ func (c *Authenticator) authorize(
 	default:
 		return t.refusal
 	}
+	v.HasStreamToken = t.grant.stream != ""
+	keepsToken := v.HasStreamToken || t.grant.Token != "" && s.tokenInURL
 	mayGetURL := v.Route.Kind == proxy.RouteChannelList || v.CanRedirect
-	if mayGetURL && t.grant.Listed && t.grant.Token == "" {
-		t.grant = new(*t.grant)
-		t.grant.userToken = c.users.issueToken(t.grant.Subject, password)
+	if mayGetURL && t.grant.Listed && !keepsToken {
+		t.grant, v.HasStreamToken = c.withUserToken(*t.grant, v, password), true
 	}
 	c.apply(t.grant, v, now)
 	v.CanWrite = s.isPresent() && !isUserToken && t.grant.canPublish(v.Path)

@@ -52,7 +52,7 @@ func (f *fakeUsers) has(name string) bool                              { return 
 func (f *fakeUsers) run(ctx context.Context)                           { <-ctx.Done() }
 func (f *fakeUsers) ready() error                                      { return nil }
 
-func (f *fakeUsers) issueToken(string, string) string { return "" }
+func (f *fakeUsers) issueToken(_, _, _ string) string { return "" }
 func (f *fakeUsers) token(context.Context, string, netip.Addr) (*Grant, error) {
 	return nil, refuse(proxy.Unauthorized, "invalid user token")
 }

@@ -28,7 +28,10 @@ type Grant struct {
 	Token        string               // the token that was presented, if any; must not be logged
 	TokenID      string               // names a signed-URL token or a JWT in revocations; empty for other credentials
 	Path         string               // path of the token cookie; empty for no cookie
-	userToken    string               // stands in for the password; set only for the channel list and for redirects
+	userToken    string               // stands in for the password; set only for the channel list
+	issueToken   func(string) string  // returns a stream token; set only if a user may be redirected
+	password     string               // from a user token; must not be logged
+	stream       string               // the only stream that a stream token covers; empty for other credentials
 }
 
 var (
@@ -87,8 +90,27 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 }
 
 // access returns whether g allows the request of v as a file, as a stream, or as both. It returns a refusal if g allows
-// neither. A grant for a ladder covers its members, unless it is from a hook, which is asked each time.
+// neither.
 func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
+	a, err := g.accessWithLadder(v, now)
+	if err != nil || g.stream == "" || v.Path == g.stream {
+		return a, err
+	}
+	isStream := v.Route.Stream == g.stream || v.Ladder != nil && slices.Contains(v.Ladder.Ladders, g.stream)
+	isFile := isStream
+	if v.Protocol == "http" {
+		isFile = pathrule.IsUnder(v.Path, g.stream)
+	}
+	a.file, a.stream = a.file && isFile, a.stream && isStream
+	if !a.file && !a.stream {
+		return a, refuse(proxy.Forbidden, "credentials are for another stream")
+	}
+	return a, nil
+}
+
+// accessWithLadder is access without regard to a stream token. A grant for a ladder covers its members, unless it is
+// from a hook, which is asked each time.
+func (g *Grant) accessWithLadder(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
 	a, err := g.accessPath(v, now)
 	if a.stream || v.Ladder == nil || !g.coversLadder(v, now) {
 		return a, err

@@ -65,7 +65,7 @@ func TestUsersNeedThePublishOption(t *testing.T) {
 	p.want(as("viewer", "pw"), "", proxy.Forbidden)
 	p.want(as("encoder", "pw"), "", "")
 	p.want(as("other", "pw"), proxy.Forbidden, proxy.Forbidden)
-	p.want(proxy.Viewer{Query: "token=" + p.users.issueToken("encoder", "pw")}, "", proxy.Forbidden)
+	p.want(proxy.Viewer{Query: "token=" + p.users.issueToken("encoder", "pw", "")}, "", proxy.Forbidden)
 
 	v := as("viewer", "pw")
 	v.Protocol, v.Path, v.Publish = "rtmp", "/live/a", true

@@ -32,6 +32,17 @@ type requestCredentials struct {
 
 func (c *requestCredentials) isPresent() bool { return c.token != "" || c.basic || c.digest }
 
+// probeValue is the credential with which a lower tier tests whether its origin verifies credentials. See
+// WithWrongCredentials in the cache.
+const probeValue = "0"
+
+// isGuess reports whether the credentials, if they are wrong, count toward a ban. authorization is that header.
+func (c *requestCredentials) isGuess(authorization string) bool {
+	hasToken := c.token != "" && c.token != probeValue
+	hasDigest := c.digest && !strings.EqualFold(authorization, "Digest "+probeValue)
+	return hasToken || hasDigest || c.user+c.password != ""
+}
+
 // isInHeader reports whether there are credentials in the Authorization header or in a cookie.
 func (c *requestCredentials) isInHeader() bool {
 	return c.basic || c.digest || c.token != "" && !c.tokenInURL

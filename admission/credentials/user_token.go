@@ -1,21 +1,27 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"crypto/aes"
 	"crypto/cipher"
 	"crypto/hmac"
 	"crypto/sha256"
 	"net/netip"
+	"path"
+	"slices"
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/playlist"
 )
 
 // A user token stands in for a user's password in the URLs of a channel list or a redirect. It is the user name, and
 // the password encrypted under a key derived from its hash. So it needs no state or key file, works on every edge with
 // the same users file, and ends when the password changes. A MAC would not do: the users file alone would suffice to
 // forge it. That is already true of Digest, whose users have an empty password in their tokens.
+//
+// The token of a redirect is a stream token: it ends in the path of one stream, which the encryption authenticates.
 
 const userTokenPrefix = "user~"
 
@@ -36,8 +42,8 @@ func (u *user) tokenCipher() cipher.AEAD {
 }
 
 // issueToken returns the token of a user that has been authenticated. It is always the same, as players use URLs to
-// recognize their favorites.
-func (u *userStore) issueToken(name, password string) string {
+// recognize their favorites. stream is empty for all streams of the user.
+func (u *userStore) issueToken(name, password, stream string) string {
 	entry := u.file.Get().byName[name]
 	if entry == nil {
 		return ""
@@ -45,20 +51,27 @@ func (u *userStore) issueToken(name, password string) string {
 		password = ""
 	}
 	aead := entry.tokenCipher()
-	nonce := entry.derive("weir user token nonce " + password)[:aead.NonceSize()]
+	suffix := ""
+	if stream != "" {
+		suffix = "~" + tokenEncoding.EncodeToString([]byte(stream))
+	}
+	nonce := entry.derive("weir user token nonce" + suffix + " " + password)[:aead.NonceSize()]
 	padded := password + "\x01" + strings.Repeat("\x00", tokenPadding-1-len(password)%tokenPadding)
-	sealed := aead.Seal(nonce, nonce, []byte(padded), []byte(name))
-	return userTokenPrefix + tokenEncoding.EncodeToString([]byte(name)) + "~" + tokenEncoding.EncodeToString(sealed)
+	sealed := aead.Seal(nonce, nonce, []byte(padded), []byte(name+stream))
+	head := userTokenPrefix + tokenEncoding.EncodeToString([]byte(name))
+	return head + "~" + tokenEncoding.EncodeToString(sealed) + suffix
 }
 
 // token returns the grant of a user token. Its errors are those of basic.
 func (u *userStore) token(ctx context.Context, text string, from netip.Addr) (*Grant, error) {
 	head, tail, _ := strings.Cut(strings.TrimPrefix(text, userTokenPrefix), "~")
+	tail, suffix, _ := strings.Cut(tail, "~")
+	stream, errStream := tokenEncoding.DecodeString(suffix)
 	name, errName := tokenEncoding.DecodeString(head)
 	sealed, errSealed := tokenEncoding.DecodeString(tail)
 	entry := u.file.Get().byName[string(name)]
-	password, ok := entry.unseal(sealed)
-	if !ok || errName != nil || errSealed != nil {
+	password, ok := entry.unseal(sealed, string(stream))
+	if !ok || cmp.Or(errName, errSealed, errStream) != nil {
 		return nil, refuse(proxy.Unauthorized, "user token is invalid, or the password has changed")
 	}
 	if entry.ha1 == "" {
@@ -67,20 +80,65 @@ func (u *userStore) token(ctx context.Context, text string, from netip.Addr) (*G
 		}
 	}
 	g := *entry.grant
-	g.Token, g.Path = text, "/"
+	g.stream, g.password = string(stream), password
+	g.Token, g.Path = text, cmp.Or(g.stream, "/")
 	return &g, nil
 }
 
 // unseal decrypts the password in a token. u may be nil, which takes as long, and so hides whether a user exists.
-func (u *user) unseal(sealed []byte) (password string, ok bool) {
+func (u *user) unseal(sealed []byte, stream string) (password string, ok bool) {
 	if u == nil {
-		new(user).unseal(sealed)
+		new(user).unseal(sealed, stream)
 		return "", false
 	}
 	aead := u.tokenCipher()
 	if len(sealed) < aead.NonceSize() || u.grant == nil {
 		return "", false
 	}
-	padded, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], []byte(u.grant.Subject))
+	padded, err := aead.Open(nil, sealed[:aead.NonceSize()], sealed[aead.NonceSize():], []byte(u.grant.Subject+stream))
 	return strings.TrimSuffix(strings.TrimRight(string(padded), "\x00"), "\x01"), err == nil
+}
+
+// withUserToken returns the grant of a user, prepared for a channel list or a redirect.
+func (c *Authenticator) withUserToken(g Grant, v *proxy.Viewer, password string) *Grant {
+	g.issueToken = func(stream string) string {
+		return c.users.issueToken(g.Subject, cmp.Or(g.password, password), stream)
+	}
+	if v.Route.Kind == proxy.RouteChannelList {
+		g.userToken = g.issueToken("")
+	}
+	return &g
+}
+
+// RedirectToken returns the token with which v plays at another edge, or "". That of a user opens only the requested
+// stream, which is known once a mode has taken the request.
+func (g *Grant) RedirectToken(v *proxy.Viewer) string {
+	if g.issueToken == nil {
+		return g.Token
+	}
+	stream := redirectedStream(v)
+	if stream == "" || stream == "/" {
+		return ""
+	}
+	return g.issueToken(stream)
+}
+
+// folderManifests are the names of manifests whose folder names the stream. Any other manifest may share its folder
+// with other streams, as at nginx-rtmp and SRS.
+var folderManifests = []string{"index", "main", "manifest", "master", "playlist"}
+
+// redirectedStream returns the path that v needs in order to play at another edge, or "" if that is unknown.
+func redirectedStream(v *proxy.Viewer) string {
+	switch {
+	case v.Route.Kind == proxy.RouteChannelList, v.Route.Kind == proxy.RouteFolderList:
+		return ""
+	case v.Route.Exists && v.Route.Kind != proxy.RouteVOD:
+		return v.Route.Stream
+	case v.Protocol != "http" || !playlist.Of(v.Path).IsManifest():
+		return v.Path
+	case strings.HasPrefix(v.Route.Suffix, "/"),
+		slices.Contains(folderManifests, strings.TrimSuffix(path.Base(v.Path), path.Ext(v.Path))):
+		return path.Dir(v.Path)
+	}
+	return ""
 }

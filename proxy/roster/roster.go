@@ -91,7 +91,7 @@ type Roster struct {
 func New(cfg Config) *Roster {
 	return &Roster{
 		cfg: cfg, viewers: map[ID]*entry{}, orphans: map[ID]*entry{}, groups: map[Group]int{}, own: claimSet{},
-		profile: &profile{Modes: cfg.Modes, Secret: rand.Text()},
+		profile: &profile{Modes: cfg.Modes, Secret: rand.Text(), AcceptsStreamTokens: true},
 		peers:   map[string]*peer{}, subscribers: map[*subscriber]bool{},
 	}
 }

@@ -61,6 +61,8 @@ type profile struct {
 	Modes    []string
 	Secret   string // with which other edges sign their redirects to this one
 	Settings Settings
+
+	AcceptsStreamTokens bool // see proxy.Viewer.HasStreamToken
 }
 
 // A subscriber is an edge that this one sends updates to. Roster.mu guards it.
