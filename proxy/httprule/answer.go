@@ -189,11 +189,41 @@ func (v *verdict) judge(s *Set, path, judged string) {
 
 // judgeAliases applies the rules for the aliases of a reading, or of its stream.
 func (v *verdict) judgeAliases(s *Set, path, reading string, isStream bool) {
+	if isStream {
+		v.judgeLadders(s, path, reading)
+	}
 	if s.Aliases == nil {
 		return
 	}
 	for _, alias := range (*s.Aliases)(path, isStream) {
 		v.judge(s, alias, reading)
+	}
+}
+
+// judgeLadders applies the rules for the ladders of a member, except for the options that its own rule sets.
+func (v *verdict) judgeLadders(s *Set, member, reading string) {
+	if s.Ladders == nil {
+		return
+	}
+	group := s.Ladders.ResolveLadder(member)
+	if group == nil || group.Ladders[0] == member {
+		return
+	}
+	before := *v
+	for _, ladder := range group.Ladders {
+		v.judge(s, ladder, reading)
+	}
+	own, _ := s.answering.Get(pathrule.Prefix(member))
+	for _, r := range own {
+		if r.status.text == off {
+			v.denying = before.denying
+		}
+		if r.httpsOnly.isSet {
+			v.needingHTTPS = before.needingHTTPS
+		}
+		if r.referers != nil {
+			v.refusingSite, v.checksSite = before.refusingSite, before.checksSite
+		}
 	}
 }
 
@@ -215,6 +245,7 @@ func (v *verdict) judgeStream(s *Set, reading, stream string) {
 		}
 		stream = path.Clean(strings.TrimSuffix(stream, ext))
 		v.judge(s, stream, reading)
+		v.judgeLadders(s, stream, reading)
 	}
 }
 

@@ -203,3 +203,36 @@ func FuzzAnswer(f *testing.F) {
 		}
 	})
 }
+
+// oneLadder has the ladder /tv with the members /in/hi and /in/lo.
+type oneLadder struct{}
+
+func (oneLadder) ResolveLadder(path string) *proxy.LadderGroup {
+	if path != "/tv" && path != "/in/hi" && path != "/in/lo" {
+		return nil
+	}
+	return &proxy.LadderGroup{Ladders: []string{"/tv"}, Members: []string{"/in/hi", "/in/lo"}}
+}
+
+func TestMembersInheritFromTheirLadder(t *testing.T) {
+	for rules, want := range map[string][3]int{
+		"/tv#status=404":                                     {404, 404, 0},
+		"/tv#status=404 /in/lo#https-only":                   {404, 404, 0},
+		"/tv#status=404,https-only /in/lo#status=off":        {404, 308, 0},
+		"/tv#https-only,referer=a.b /in/lo#https-only=false": {308, 403, 0},
+		"/tv#referer=a.b /in/lo#referer=none":                {403, 0, 0},
+		"/#status=403 /in#status=off /tv#status=404":         {404, 404, 0},
+		"/#status=403 /in#status=off":                        {},
+		"/in/hi#status=404":                                  {404, 0, 0},
+		"/tv#redirect=/new":                                  {},
+	} {
+		s := setOf(t, rules)
+		s.Ladders = oneLadder{}
+		for i, stream := range []string{"/in/hi", "/in/lo", "/in/other"} {
+			got := s.Answer(&Request{Path: stream + ".flv"}).Status
+			if denial := s.Denial(stream).Status; got != want[i] || (denial == 404) != (got == 404) {
+				t.Errorf("%s: %s gets %d, and %d over RTSP; want %d", rules, stream, got, denial, want[i])
+			}
+		}
+	}
+}

@@ -25,6 +25,8 @@ type Set struct {
 	// may be nil, and is set before the first request. isStream is false for the path of an HTTP request.
 	// It is a pointer because a reload compares sets with reflect.DeepEqual, for which no two functions are equal.
 	Aliases *func(path string, isStream bool) []string
+	// Ladders finds the ladders whose restrictions a stream inherits. It is set like Aliases, and may be nil.
+	Ladders proxy.LadderResolver
 
 	all    []*Rule
 	table  ruleTable

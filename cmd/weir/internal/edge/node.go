@@ -313,7 +313,7 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 		}
 		n.Parts = append(n.Parts, admin.NamedPart{Name: name, Part: m})
 		if s, ok := m.(*splitter.Splitter); ok {
-			n.splitter = s
+			n.splitter, c.rules.Ladders = s, s
 		}
 		env.Next = m
 	}

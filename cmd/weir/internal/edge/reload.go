@@ -134,6 +134,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		return done, errInvalidConfig
 	}
 	next.rules.Aliases = r.rules.Load().Aliases
+	next.rules.Ladders = r.rules.Load().Ladders
 	done.Changed, done.Restart = r.compare(next)
 	if err := r.apply(next, done.Changed); err != nil {
 		return done, err
