@@ -66,3 +66,22 @@ func (o Options) FolderWarnings() (all []string) {
 	}
 	return all
 }
+
+// Folders returns the directories of the file:// origins for each prefix of an HTTP pool, which may have none.
+func (o Options) Folders() map[string][]string {
+	all := map[string][]string{}
+	entries, _ := catalog.ParseOrigins(o.Origins) // Validate reports it
+	for _, e := range entries {
+		if e == nil || e.Protocol() != "http" {
+			continue
+		}
+		for _, prefix := range e.Paths {
+			folders := all[prefix]
+			if e.IsFolder() {
+				folders = append(folders, e.Folder)
+			}
+			all[prefix] = folders
+		}
+	}
+	return all
+}

@@ -34,6 +34,7 @@ type Explanation struct {
 	Ignored     []string             `json:"ignored,omitempty"` // parameters that the cache removes
 
 	OriginChecks []string `json:"origin_checks,omitempty"` // the values of the rule option credential
+	Unchecked    []string `json:"unchecked,omitempty"`     // in place of OriginChecks, if no origin gets them
 	Learned      []string `json:"learned,omitempty"`       // from the origin's responses
 }
 
@@ -67,10 +68,26 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 	}
 	path := cmp.Or(e.Stream, e.Path)
 	if declared := s.cfg.Rules().AppendMatches(nil, path).Credentials(); declared != nil && len(e.Origins) > 0 {
-		e.OriginChecks = declared.Values()
+		for _, name := range declared.Values() {
+			if e.reachesOrigin(name) {
+				e.OriginChecks = append(e.OriginChecks, name)
+			} else {
+				e.Unchecked = append(e.Unchecked, name)
+			}
+		}
 		e.Unkeyed = slices.DeleteFunc(e.Unkeyed, declared.Parameters.Has)
 	}
 	return e.Explanation, nil
+}
+
+// reachesOrigin reports whether an origin is asked about a declared credential. Sources and folders check no viewers,
+// and admission control removes the parameters of its own tokens.
+func (e *explainer) reachesOrigin(credential string) bool {
+	v := *e.viewer
+	v.Query = credential + "=x"
+	e.cfg.Gate.Explain(&v)
+	isSourceOrFolder := func(d origin.Destination) bool { return d.Pool == "" || strings.HasPrefix(d.URL, "file:") }
+	return v.Query != "" && !slices.ContainsFunc(e.Origins, isSourceOrFolder)
 }
 
 // parse describes the request as the front would. Its errors do not quote the URL, which may hold a secret.

@@ -889,6 +889,7 @@ components:
         fingerprint: {type: string, description: The SHA-256 of the server's certificate.}
         page_url: {type: string, description: The pageUrl of RTMP's connect command.}
         swf_url: {type: string, description: The swfUrl of RTMP's connect command.}
+        writes: {type: boolean, description: "Any RTSP viewer's writes, such as the back channel, get the credentials."}
     EndpointInput:
       allOf:
         - &options {$ref: "#/components/schemas/EndpointOptions"}
@@ -1190,7 +1191,8 @@ components:
         cache_key: {type: string, description: Absent if the cache is not used. Possible credentials are masked.}
         unkeyed: {type: array, items: *text, description: Parameters that are sent to the origin but not in the key.}
         ignored: {type: array, items: *text, description: Parameters that -cache.ignore-query removes.}
-        origin_checks: {type: array, items: *text, description: The values of the rule option credential.}
+        origin_checks: {type: array, items: *text, description: The values of credential that an origin checks.}
+        unchecked: {type: array, items: *text, description: Its values that have no effect on this URL.}
         learned: {type: array, items: *text, description: What the origin's responses have shown the cache.}
     Setting:
       type: object

@@ -69,6 +69,9 @@ func printExplanation(w io.Writer, e *api.Explanation) {
 	for _, name := range e.OriginChecks {
 		line("credential", name+" (the origin checks it for each viewer)")
 	}
+	for _, name := range e.Unchecked {
+		line("credential", name+" (no effect: no origin checks it for this URL)")
+	}
 	for _, o := range e.Origins {
 		label := "origin"
 		if o.IsBackup {

@@ -51,6 +51,7 @@ func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	if unknown := c.UnknownEnvVars(os.Environ()); len(unknown) > 0 {
 		log.Warn("ignoring environment variables that match no flag", zap.Strings("environment", unknown))
 	}
+	c.setLocalPaths()
 	c.logWarnings(log)
 	n, err := New(c, log, level)
 	if err != nil {

@@ -70,7 +70,7 @@ func (c *Config) warnings() []string {
 			all = append(all, "-origin or -source: the header "+text)
 		}
 	}
-	all = append(all, c.Origins.FolderWarnings()...)
+	all = slices.Concat(all, c.Origins.FolderWarnings(), c.credentialWarnings(), c.servedSecretWarnings())
 	if c.rules.NeedsHTTPS() && c.Front.HTTPS == "" && len(c.Front.Trusted()) == 0 {
 		all = append(all, "-rule: no request can satisfy https-only; set -https, or name the balancer that "+
 			"terminates TLS in -trusted-proxies")
