@@ -1,5 +1,6 @@
 // Package manifest reads the HLS playlists and DASH MPDs that the edge proxies. It decides which responses have one,
-// decodes them, and says when a live one has stalled or would move a player backward. Package playlist parses the text.
+// decodes them, and says when a live one has stalled or would move a player backward. Its [Index] says which stream a
+// path belongs to. Package playlist parses the text.
 package manifest
 
 import (

@@ -13,9 +13,10 @@ import (
 
 // A Track has the URIs of one Representation in an MPD. It has either Segments or a Template.
 type Track struct {
-	Init     string   // "" if there is none, or if it is a byte range
-	Segments []string // those of a SegmentList, or the one file whose byte ranges are the segments
-	Template string   // with $Number$ or $Time$ left in place
+	Init      string   // "" if there is none, or if it is a byte range
+	Segments  []string // those of a SegmentList, or the one file whose byte ranges are the segments
+	Template  string   // with $Number$ or $Time$ left in place
+	Bandwidth int64    // in bits per second; 0 if absent
 
 	numbering
 	start, end float64 // of the Period, in seconds; end is +Inf if it is unknown
@@ -164,6 +165,7 @@ func (p *mpdParser) addSegment(uri string) {
 // endTrack adds the current Representation to DASH.Tracks.
 func (p *mpdParser) endTrack() {
 	t := Track{numbering: p.numberings[inRepresentation], start: p.start, end: p.periodEnd, timescale: p.timescale()}
+	t.Bandwidth = parseBitrate(p.bandwidth)
 	if ref := innermost(p.init); ref != "" {
 		t.Init = p.expand(ref)
 	}
