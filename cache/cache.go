@@ -72,6 +72,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/host"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 	"weir/proxy/uplink"
 	"weir/proxy/verdict"
@@ -88,6 +89,7 @@ type Cache struct {
 	keys     keys.Config
 
 	store       *storage
+	streams     *manifest.Index
 	live        *live.Tracker
 	latest      *hashlru.Map[string, latestPlaylist] // by key without _HLS_* parameters
 	sharing     *sharing.Memory
@@ -126,13 +128,15 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.background = newTaskGroup(c.log)
 	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
+	c.uplink = uplink.Of(env.Upstream)
+	c.streams = c.uplink.Streams
 	c.live = live.NewTracker(max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor()
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
 	c.folders, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
-	c.prefetch, c.uplink = prefetch.New(c.live, &c.keys), uplink.Of(env.Upstream)
+	c.prefetch = prefetch.New(c.live, &c.keys)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
 		return nil, fmt.Errorf("-cache.memory %v: %w", o.Memory, err)

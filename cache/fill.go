@@ -142,7 +142,6 @@ func (c *Cache) joinFill(
 func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onInterim})
-	f.demand.Segment = f.c.live.SegmentOf(f.request.Key, f.request.Name)
 	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
 	defer idle.Stop()
 	if f.renewByHead(ctx) {

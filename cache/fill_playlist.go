@@ -111,6 +111,7 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	if t.playlist == nil {
 		return
 	}
+	t.c.streams.Add(t.request.Path, text) // the balancer has not seen one that comes from a peer
 	follower, ok := proxy.OriginsOf(t.c.env.Upstream).(renumber.Follower)
 	if ok && t.playlist.Live() && t.c.env.Neighbors.Edges != nil && sharing.IsFromEdge(t.res.Header) {
 		follower.FollowPlaylist(t.request.httpRequest(t.ctx), t.res, text)
@@ -226,6 +227,7 @@ func (v *viewerRequest) parseUncached(res *http.Response) (*media.PlaylistSummar
 	if err != nil || !isDecoded {
 		return nil, nil
 	}
+	v.c.streams.Add(v.req.URL.Path, text)
 	text = stripOwnHost(text, v.req.Host)
 	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
 	return media.Parse(name, media.Classify(v.req.URL.Path, res.Header), text), text

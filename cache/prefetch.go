@@ -24,7 +24,7 @@ func (c *Cache) newPrefetch(t keys.RequestTarget, host string) *fillRequest {
 	if o := c.optionsOf(a.Path); o.isBypassed || o.credentials != nil || !c.sharing.CanPrefetch(&a.Request) {
 		return nil
 	}
-	if c.uplink.IsBusy() && c.live.SegmentOf(a.Key, a.Name) == (uplink.Segment{}) {
+	if c.uplink.IsBusy() && !c.streams.Lookup(a.Path).IsLive {
 		return nil
 	}
 	a.trace, a.isBackground = new(outcome.Trace), true // the trace is for the viewers that join the fill

@@ -16,10 +16,10 @@ const (
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* " +
 		"proxy/hashlru proxy/verdict proxy/renumber "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
-		"proxy/declaration proxy/outcome proxy/roster proxy/uplink "
+		"proxy/declaration proxy/outcome proxy/roster "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest " +
-		"proxy/icecast "
+		"proxy/icecast proxy/uplink "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
@@ -49,6 +49,7 @@ var floorPlan = []layer{
 	{state, system + formats + contract},
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
 	{"proxy/httprule proxy/manifest", system + formats + contract + "proxy/forward"},
+	{"proxy/uplink", system + formats + contract + "proxy/manifest"},
 	{endpoints, system + formats + contract},
 	{services, base},
 

@@ -21,6 +21,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/icecast"
 	"weir/proxy/login"
+	"weir/proxy/manifest"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
 	"weir/proxy/uplink"
@@ -58,6 +59,9 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	res := best.res
+	if manifest.IsWhole(res) {
+		b.uplink.Streams.Observe(req.URL.Path, res.ContentLength)
+	}
 	switch _, isDuplex := res.Body.(io.Writer); {
 	case isDuplex, req.Method == http.MethodHead, b.IsLocal(req.URL.Path):
 	case forward.IsBuffered(res.Body):

@@ -106,7 +106,6 @@ func (hr *httpRouter) rewriteByLine(x *exchange, kind playlist.Kind) bool {
 	isHLS, captured := false, *x // a copy, so that the exchanges of other responses stay off the heap
 	x.res.Body.(*httpclient.Body).ReplaceLines(func(line []byte) []byte {
 		isHLS = isHLS || hasHLSTag(line)
-		hr.uplink.NoteManifest(captured.req.URL.Path, line)
 		if isHLS && captured.mayRewrite(line) {
 			return captured.rewriteHLS(line)
 		}

@@ -8,7 +8,7 @@ import (
 
 // A Demand says what an HTTP request is for. The zero value is a viewer's request for anything but a live segment.
 type Demand struct {
-	Segment    Segment // zero unless the request is for one
+	Segment    Segment // if it is zero, Scheduler.Streams decides
 	IsPrefetch bool    // it may be refused while it is in the background
 
 	isLive       bool          // set with the response, and used only by its reader

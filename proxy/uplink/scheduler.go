@@ -17,6 +17,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
+	"weir/proxy/manifest"
 	"weir/proxy/moment"
 )
 
@@ -50,6 +51,9 @@ const (
 
 // A Scheduler manages one link. It is safe for concurrent use.
 type Scheduler struct {
+	// Streams says which requests are for live segments. It may be replaced before the first use.
+	Streams *manifest.Index
+
 	bandwidth atomic.Int64 // bits per second; 0 if unknown
 	distant   atomic.Int64 // origins
 	received  [classes]atomic.Int64
@@ -67,20 +71,19 @@ type Scheduler struct {
 
 	rates      *hashlru.Map[string, measuredRate] // by the name of a stream
 	renditions *hashlru.Map[string, *Stream]      // likewise
-	folders    *hashlru.Map[string, liveFolder]   // by path
 
 	mu      sync.Mutex // also guards each Stream
 	streams map[*Stream]struct{}
 	sweptAt time.Time
 }
 
-// maxNames bounds the streams whose bit rate is remembered, the renditions and the folders.
+// maxNames bounds the streams whose bit rate is remembered, and the renditions.
 const maxNames = 4096
 
 // New returns a Scheduler for a link of unknown bandwidth.
 func New() *Scheduler {
 	s := &Scheduler{
-		streams: map[*Stream]struct{}{}, folders: hashlru.New[string, liveFolder](maxNames),
+		streams: map[*Stream]struct{}{}, Streams: manifest.NewIndex(),
 		rates: hashlru.New[string, measuredRate](maxNames), renditions: hashlru.New[string, *Stream](maxNames),
 	}
 	for c := range classes {

@@ -4,6 +4,8 @@ import (
 	"context"
 	"net/http"
 	"time"
+
+	"weir/proxy"
 )
 
 // A segmentClock derives the position of a stream from the downloads of its segments. The position follows the clock
@@ -91,6 +93,22 @@ func (t *segmentTransfer) end() {
 	if t.size <= 0 && st.isSegmented { // its time says nothing about the link
 		st.lag = lagDetector{}
 	}
+}
+
+// NoteManifest adds the manifest at a path to Streams.
+func (s *Scheduler) NoteManifest(name string, text []byte) { s.Streams.Add(name, text) }
+
+// segmentOf returns the live segment that req is for, or the zero value.
+func (s *Scheduler) segmentOf(req *http.Request) Segment {
+	if d := DemandOf(req.Context()); d != nil && d.Segment != (Segment{}) {
+		return d.Segment
+	}
+	f := s.Streams.Lookup(req.URL.Path)
+	if !f.IsLive || f.Rendition == "" {
+		return Segment{}
+	}
+	viewer := proxy.ViewerFrom(req.Context()).Addr.Addr() // unless the cache has made the request, each has its copy
+	return Segment{req.Host + f.Rendition + viewer.String(), f.Referrer.Title, f.Manifest, f.Duration, f.Target}
 }
 
 // beginSegment records the response for a segment of a proxied stream, and reports whether its rendition fits.

@@ -2,13 +2,10 @@ package live
 
 import (
 	"cmp"
-	"path"
 	"strings"
 
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/playlist"
-	"weir/proxy/uplink"
 )
 
 // maxTitleName bounds the name of a multivariant playlist that is remembered, in bytes.
@@ -28,22 +25,6 @@ func (l *Tracker) RecordVariants(host string, m *media.PlaylistSummary) {
 func (l *Tracker) TitleOf(host string, m *media.PlaylistSummary) string {
 	parent, _ := l.parents.Get(host + m.Path)
 	return host + cmp.Or(parent, m.Path)
-}
-
-// SegmentOf describes a file of a live stream, or returns the zero value. name is its path as it is sent.
-func (l *Tracker) SegmentOf(k keys.Key, name string) uplink.Segment {
-	m := l.ManifestOf(k.Stream())
-	if m == nil || !m.Class.IsLive() || m.Path == name {
-		return uplink.Segment{}
-	}
-	s := uplink.Segment{
-		Rendition: k.Host() + m.Path, Title: l.TitleOf(k.Host(), m), Path: keys.PathOf(m.Path),
-		Duration: m.DurationOf(name), Interval: m.Duration(),
-	}
-	if m.Class == media.LiveMPD && playlist.Of(name) != playlist.Init {
-		s.Rendition, s.Duration = k.Host()+trimNumber(name)+path.Ext(name), m.Duration()
-	}
-	return s
 }
 
 // TargetOf splits a URI of media.PlaylistSummary.Tracks.
