@@ -132,6 +132,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	}
 	streams := consistency.NewTracker(consistency.Config{
 		ByHost: b.KeepsHost(), IsDown: table.isGone, HasEncoders: table.hasRTMP, Metrics: reg, Log: log,
+		Streams: b.uplink.Streams,
 	})
 	b.router = &httpRouter{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,

@@ -275,6 +275,8 @@ func TestLastAttempt(t *testing.T) {
 
 func TestRenditionsComeFromOneOrigin(t *testing.T) {
 	withPackagers(t, 3, func(t *testing.T, b *Balancer, _ map[string]*packager) {
+		const variant = "\n#EXT-X-STREAM-INF:BANDWIDTH=1\n"
+		b.uplink.Streams.Add("/live/index.m3u8", []byte("#EXTM3U"+variant+"video/index.m3u8"+variant+"audio/index.m3u8"))
 		for viewer := range 10 {
 			first, _ := reload(t, b, viewer, "/live/index.m3u8")
 			for _, url := range []string{"/live/video/index.m3u8", "/live/audio/index.m3u8"} {

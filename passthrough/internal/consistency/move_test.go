@@ -12,6 +12,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+
+	"weir/proxy/manifest"
 )
 
 // A liveChannel passes versions of one playlist, with segments of 4 s, through a Tracker on simulated time.
@@ -23,7 +25,8 @@ type liveChannel struct {
 func simulateChannel(t *testing.T, hasEncoders bool, test func(c liveChannel)) {
 	synctest.Test(t, func(t *testing.T) {
 		test(liveChannel{t, NewTracker(Config{
-			IsDown: func(string) bool { return true }, HasEncoders: func() bool { return hasEncoders },
+			Streams: manifest.NewIndex(),
+			IsDown:  func(string) bool { return true }, HasEncoders: func() bool { return hasEncoders },
 			Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
 		})})
 	})

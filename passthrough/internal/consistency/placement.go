@@ -1,8 +1,8 @@
 package consistency
 
 import (
+	"cmp"
 	"net/http"
-	"path"
 	"time"
 
 	"go.uber.org/zap"
@@ -22,8 +22,6 @@ const (
 	placementTTL = 5 * time.Minute
 	// pinTTL is how long a client stays away from a preferred origin whose manifest was outdated.
 	pinTTL = time.Minute
-	// maxDirectoryDepth is how many directories above a segment may hold its manifest.
-	maxDirectoryDepth = 3
 )
 
 // A placement says where a client gets a manifest and its segments.
@@ -39,43 +37,37 @@ type placement struct {
 // A viewing is the state of one client of one manifest.
 type viewing struct {
 	placement
-	family uint64            // key of the placement of its segments; 0 if only the directory is known
+	family uint64            // key of the placement of its segments; may be 0
 	seen   manifest.Progress // the furthest position that the client has been served
 	seenAt string            // the origin of that version
 }
 
-// placeID returns the key of the client's placement for the segments of a family, or for a directory.
-func (r *Request) placeID(name string) uint64 {
-	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: name, client: r.client})
+// placeID returns the key of the client's placement for a manifest, one family of its segments, or a stream's folder.
+func (r *Request) placeID(name, family string) uint64 {
+	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: name, query: family, client: r.client})
 }
 
-// locate finds the placement for the request. Other renditions follow a viewer's multivariant playlist. The
-// cache is one client for all streams, which may share a directory and must still be spread.
+// locate finds the placement for the request. A segment's family comes first, since the query may select one of several
+// playlists at a path. Other renditions follow a viewer's multivariant playlist. The cache is one client for all
+// streams, which may share a folder and must still be spread.
 func (r *Request) locate() {
 	t, now := r.tracker, r.tracker.Now()
-	find := func(name string) bool {
-		p, _ := t.placements.Get(r.placeID(name))
-		if now.Sub(p.usedAt) < placementTTL {
-			r.placement = p
+	find := func(ids ...uint64) placement {
+		for _, id := range ids {
+			if p, _ := t.placements.Get(id); now.Sub(p.usedAt) < placementTTL {
+				return p
+			}
 		}
-		return r.origin != ""
+		return placement{}
 	}
-	findAbove := func() {
-		for dir, n := path.Dir(r.path), 0; n < maxDirectoryDepth && !find(dir); n++ {
-			dir = path.Dir(dir)
-		}
-	}
+	f := t.cfg.Streams.Lookup(r.path)
+	folder := r.placeID(f.Referrer.Folder, "")
 	if r.id == 0 {
-		if !find(search.Family(r.path)) {
-			findAbove()
-		}
-		return
-	}
-	if v, _ := t.viewings.Get(r.viewingID); now.Sub(v.usedAt) < placementTTL {
+		r.placement = find(r.placeID(f.Manifest, search.Family(r.path)), r.placeID(f.Manifest, ""), folder)
+	} else if v, _ := t.viewings.Get(r.viewingID); now.Sub(v.usedAt) < placementTTL {
 		r.viewing = v
 	} else if r.client.IsValid() {
-		findAbove()
-		r.placement = placement{origin: r.origin}
+		r.origin = find(folder).origin
 	}
 }
 
@@ -123,6 +115,8 @@ func (r *Request) Serve(res Response, isFlight bool) {
 // place makes the origin of res that of the client's later requests.
 func (r *Request) place(res Response, isFlight bool) {
 	t, now := r.tracker, r.tracker.Now()
+	f := t.cfg.Streams.Lookup(r.path)
+	name := cmp.Or(f.Manifest, r.path)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v, _ := t.viewings.Peek(r.viewingID)
@@ -133,14 +127,15 @@ func (r *Request) place(res Response, isFlight bool) {
 	if res.Manifest != nil {
 		v.target, v.isDASH = res.Manifest.position.Target, res.Manifest.position.IsDASH
 		if last := res.LastSegment(r.url); last != "" {
-			v.family = r.placeID(search.Family(last))
+			v.family = r.placeID(name, search.Family(last))
 		}
 	}
 	if res.isCompared() {
 		v.advance(res, now)
 	}
 	t.viewings.Add(r.viewingID, v)
-	t.placements.Add(r.placeID(path.Dir(r.path)), v.placement)
+	t.placements.Add(r.placeID(f.Referrer.Folder, ""), v.placement)
+	t.placements.Add(r.placeID(name, ""), v.placement)
 	if v.family != 0 {
 		t.placements.Add(v.family, v.placement)
 	}

@@ -36,6 +36,7 @@ type Config struct {
 	IsDown      func(origin string) bool
 	HasEncoders func() bool
 
+	Streams *manifest.Index
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 }
@@ -115,15 +116,17 @@ type resourceKey struct {
 func (t *Tracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n) }
 
 // StreamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
-// alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Playlists and segments use their directory as
-// the key, and progressive streams use their path. Other files have no key and are balanced by load.
+// alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Manifests and their files use the manifest's
+// directory as the key, and progressive streams use their path. Other files have no key and are balanced by load.
 //
 // Playlists with unusual names are recognized by their content; see IsManifest.
 //
 // Numbered files are assumed to be segments, so a directory of numbered VOD files sticks to one origin, up to that
 // origin's load bound.
 func (t *Tracker) StreamKey(p string) string {
-	switch k := playlist.Of(p); {
+	switch k, f := playlist.Of(p), t.cfg.Streams.Lookup(p); {
+	case f.Rendition != "":
+		return path.Dir(f.Manifest)
 	case playlist.MayBeContinuous(p):
 		return p
 	case k.IsStreamResource(), k == playlist.Numbered, t.IsManifest(p):

@@ -10,6 +10,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+
+	"weir/proxy/manifest"
 )
 
 func TestStreamKey(t *testing.T) {
@@ -83,7 +85,8 @@ func TestPlaylistReferences(t *testing.T) {
 
 func newTestTracker() *Tracker {
 	return NewTracker(Config{
-		IsDown: func(string) bool { return false }, HasEncoders: func() bool { return true },
+		Streams: manifest.NewIndex(),
+		IsDown:  func(string) bool { return false }, HasEncoders: func() bool { return true },
 		Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
 	})
 }
