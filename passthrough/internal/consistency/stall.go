@@ -63,6 +63,15 @@ func (t *Tracker) updateHead(manifestID uint64, origin string, change func(h *he
 	return h
 }
 
+// headID returns the ID under which the manifest in res is watched. A query that the client has not used before may be a
+// cache buster, so the path and the names of the segments then identify the manifest.
+func (r *Request) headID(res Response) uint64 {
+	if r.manifestID != 0 || res.Manifest == nil || SelectingQuery(r.url) == "" {
+		return r.id
+	}
+	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: r.path, query: search.Family(res.LastSegment(r.url))})
+}
+
 // observe updates the head with res. A 304 confirms it.
 func (h *head) observe(res Response, now time.Time) {
 	if !res.hasPosition() {
@@ -85,7 +94,7 @@ func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 	now := r.tracker.Now()
 	isLiveElsewhere := r.seenAt != res.Origin && r.seen.IsCurrent(now)
 	mayHaveMoved := r.mayHaveMoved(res)
-	r.tracker.updateHead(r.id, res.Origin, func(h *head) {
+	r.tracker.updateHead(r.headID(res), res.Origin, func(h *head) {
 		h.observe(res, now)
 		isDue := isLiveElsewhere || now.Sub(h.soughtAt) >= max(h.Target, searchCooldown)
 		seeks = isDue && (h.isStalled(now) || h.isSlow(now))
@@ -106,8 +115,8 @@ func (r *Request) CanReplace(res, poor Response) bool {
 		return false
 	}
 	now := r.tracker.Now()
-	h := r.tracker.updateHead(r.id, res.Origin, func(h *head) { h.observe(res, now) })
-	old := r.tracker.updateHead(r.id, poor.Origin, func(*head) {})
+	h := r.tracker.updateHead(r.headID(res), res.Origin, func(h *head) { h.observe(res, now) })
+	old := r.tracker.updateHead(r.headID(poor), poor.Origin, func(*head) {})
 	switch {
 	case h.IsEnded != old.IsEnded && h.IsEnded, h.isStalled(now):
 		return false
