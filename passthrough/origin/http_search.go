@@ -58,18 +58,23 @@ func (hr *httpRouter) resourceOf(req *http.Request, body *httpclient.RetryableBo
 	if !isGetOrHead(req) && !isSignaling(req) || !body.IsEmpty() && req.GetBody == nil {
 		return r, false
 	}
-	r.Path = req.URL.Path
+	file := hr.uplink.Streams.Lookup(req.URL.Path)
+	r.Path, r.ListedBy, r.Folder = req.URL.Path, file.Manifest, file.Referrer.Folder
 	if hr.opts.Host == "preserve" {
 		r.Host = req.Host
 	}
 	switch kind, mount := playlist.Of(r.Path), icecast.AdminMount(req.URL); {
 	case mount != "":
 		r.Path, r.Query = path.Dir(r.Path), mount
+	case isSignaling(req) && req.Method != http.MethodPost: // a session is below the URL of its offer
+		r.Kind, r.ListedBy = search.Segment, path.Dir(r.Path)
 	case req.Method == http.MethodPost, hr.streams.IsManifest(r.Path):
 		r.Kind, r.Query = search.Manifest, consistency.SelectingQuery(req.URL)
+	case file.Rendition != "":
+		r.Kind = search.Segment
 	case playlist.MayBeContinuous(r.Path):
 		r.Kind = search.Stream
-	case !isGetOrHead(req), kind.IsStreamResource(), kind == playlist.Numbered:
+	case kind.IsStreamResource(), kind == playlist.Numbered:
 		r.Kind = search.Segment
 	}
 	return r, true

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"cmp"
 	"hash/maphash"
 	"path"
 	"slices"
@@ -46,16 +47,21 @@ type Resource struct {
 	Host  string // empty unless the origins receive it
 	Path  string
 	Query string // the parameters that may select a manifest
+
+	// Until it has a location of its own, a resource has that of the manifest that lists it, or else that of the last
+	// manifest in its stream's folder. Both may be empty.
+	ListedBy, Folder string
 }
 
 // directory returns the resource under which the location of the last manifest in r's directory is stored.
 func (r Resource) directory() Resource {
-	return Resource{Kind: Manifest, Pool: r.Pool, Host: r.Host, Path: path.Dir(r.Path)}
+	return Resource{Kind: Manifest, Pool: r.Pool, Host: r.Host, Path: cmp.Or(r.Folder, path.Dir(r.Path))}
 }
 
-// withAnyQuery returns the resource under which the location of the last manifest with r's path is stored. Players
-// often add parameters that are new in each request.
+// withAnyQuery returns the resource under which the location of the last manifest with the path of r's own is
+// stored. Players often add parameters that are new in each request.
 func (r Resource) withAnyQuery() Resource {
+	r.Kind, r.Path = Manifest, cmp.Or(r.ListedBy, r.Path)
 	r.Query = "#" // no query has this character
 	return r
 }
@@ -170,14 +176,12 @@ func NewIndex() *Index {
 
 // id hashes a resource for the tables. The seed is random, so clients cannot construct collisions.
 func (x *Index) id(r Resource) uint64 {
+	r.ListedBy, r.Folder = "", ""
 	if r.Kind == Segment {
 		r.Path, r.Query = CutNumber(r.Path)
 	}
 	return maphash.Comparable(x.seed, r)
 }
-
-// maxDirectoryDepth is how many directories above a manifest or segment may hold the manifest that refers to it.
-const maxDirectoryDepth = 3
 
 // locate returns the location of r. A manifest or segment that has none yet gets that of the most similar manifest.
 func (x *Index) locate(r Resource) Location {
@@ -197,12 +201,8 @@ func (x *Index) locateLocked(r Resource) Location {
 	if r.Kind != Manifest && r.Kind != Segment {
 		return Location{}
 	}
-	if l, ok := x.served.Get(x.id(r.withAnyQuery())); ok && r.Kind == Manifest {
-		return *l
-	}
-	for range maxDirectoryDepth {
-		r = r.directory()
-		if l, ok := x.served.Get(x.id(r)); ok {
+	for _, similar := range []Resource{r.withAnyQuery(), r.directory()} {
+		if l, ok := x.served.Get(x.id(similar)); ok {
 			return *l
 		}
 	}
