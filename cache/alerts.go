@@ -21,7 +21,6 @@ func (v *viewerRequest) measureOffload() {
 	c, host, path, s := v.c, v.key.Host(), v.req.URL.Path, v.status
 	switch class := media.ClassOfPath(path); {
 	case class.IsManifest():
-		c.offload.NoteManifest(host, path)
 	case class != media.Segment && !isMediaType(v.w.Header()):
 	case s.hit, s.collapsed, s.fwdStatus == http.StatusNotModified:
 		c.offload.CountShared(host, path, v.sent)

@@ -46,6 +46,10 @@ func TestAlertOnStreamsThatAreHardlyShared(t *testing.T) {
 					if !isGood(req) {
 						w.WriteHeader(http.StatusForbidden)
 					}
+					if req.URL.Path == "/tv/good.m3u8" {
+						serveText("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n12/30/0.ts\n"+ruleEnd)(w, req)
+						return
+					}
 					serveText("media"+req.URL.Query().Get("camera"), "Cache-Control", c.directives)(w, req)
 				})
 				r.get("/tv/good.m3u8")

@@ -9,7 +9,6 @@ import (
 	"maps"
 	"net/http"
 	"net/netip"
-	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,12 +17,13 @@ import (
 
 	"weir/cache/internal/sharing"
 	"weir/proxy/hashlru"
+	"weir/proxy/manifest"
 )
 
 const (
 	// MaxStreams bounds the streams that are measured, and so the alerts.
 	MaxStreams = 64
-	// maxFiles bounds the files whose last fetch is remembered, and the folders that are known to have a manifest.
+	// maxFiles bounds the files whose last fetch is remembered.
 	maxFiles = 8192
 	// maxTraits and maxName bound the number and the names of a request's traits, and maxPath its host and path.
 	maxTraits, maxName, maxPath = 24, 48, 1024
@@ -83,7 +83,7 @@ type folder struct{ host, path string }
 // A Monitor measures the streams of one cache. It is safe for concurrent use.
 type Monitor struct {
 	seed        maphash.Seed
-	manifests   *hashlru.Map[folder, struct{}]
+	index       *manifest.Index
 	files       *hashlru.Map[string, fetchRecord]
 	isMeasuring atomic.Bool // spares the hits of a healthy cache the lock
 
@@ -92,30 +92,16 @@ type Monitor struct {
 }
 
 // NewMonitor returns an empty Monitor.
-func NewMonitor() *Monitor {
+func NewMonitor(index *manifest.Index) *Monitor {
 	return &Monitor{
-		seed: maphash.MakeSeed(), manifests: hashlru.New[folder, struct{}](maxFiles),
+		seed: maphash.MakeSeed(), index: index,
 		files: hashlru.New[string, fetchRecord](maxFiles), streams: map[folder]*stream{},
 	}
 }
 
-// NoteManifest records that the origin has a manifest at path.
-func (m *Monitor) NoteManifest(host, path string) {
-	m.manifests.Add(folder{host, path[:strings.LastIndexByte(path, '/')+1]}, struct{}{})
-}
-
-// folderOf returns the folder of a file's manifest, or the one above if that has the multivariant playlist.
+// folderOf returns the folder of a file's stream, for which the alert suggests a rule.
 func (m *Monitor) folderOf(host, path string) folder {
-	dirs := slices.Collect(sharing.Folders(path))
-	hasManifest := func(dir string) bool {
-		_, ok := m.manifests.Get(folder{host, dir})
-		return ok
-	}
-	i := max(0, slices.IndexFunc(dirs, hasManifest))
-	if i+2 < len(dirs) && hasManifest(dirs[i+1]) {
-		i++
-	}
-	return folder{strings.Clone(host), strings.Clone(dirs[i])}
+	return folder{strings.Clone(host), strings.TrimSuffix(m.index.Lookup(path).Folder, "/") + "/"}
 }
 
 // CountShared counts media bytes that a viewer has got without a fetch of its own.
@@ -123,13 +109,11 @@ func (m *Monitor) CountShared(host, path string, n int64) {
 	if !m.isMeasuring.Load() {
 		return
 	}
+	at := m.folderOf(host, path)
 	m.mu.RLock()
 	defer m.mu.RUnlock()
-	for dir := range sharing.Folders(path) {
-		if s := m.streams[folder{host, dir}]; s != nil {
-			s.shared.Add(n)
-			return
-		}
+	if s := m.streams[at]; s != nil {
+		s.shared.Add(n)
 	}
 }
 
