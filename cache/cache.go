@@ -130,7 +130,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
 	c.uplink = uplink.Of(env.Upstream)
 	c.streams = c.uplink.Streams
-	c.live = live.NewTracker(max(int64(o.Memory)/16, 4<<20))
+	c.live = live.NewTracker(c.streams, max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor(c.streams)

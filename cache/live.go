@@ -88,7 +88,6 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 			c.prefetchListed(file, host, list[0])
 		}
 	}
-	c.live.RecordVariants(host, info)
 	newest := ch.Next[max(0, len(ch.Next)-c.options().Prefetch):]
 	return append(newest, c.prefetch.OnManifest(host, info)...)
 }

@@ -3,6 +3,7 @@
 package live
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"strconv"
@@ -12,6 +13,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/proxy/hashlru"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
@@ -20,21 +22,21 @@ const MaxStreams = 4096
 
 // A Tracker holds the manifests in use. It is safe for concurrent use, and takes no other lock.
 type Tracker struct {
-	Streams *media.StreamTracker
+	Index   *manifest.Index
+	Streams *media.StreamTracker // the versions of the cached manifests
 
 	files   *hashlru.Map[string, *rangedFile] // by key ID
 	ranges  *hashlru.Map[fileRange, struct{}] // the listed ranges of files
 	started *hashlru.Map[string, time.Time]   // by host and directory; see RecordStart
-	parents *hashlru.Map[string, string]      // by host and path; see RecordVariants
 }
 
 // NewTracker returns a Tracker for manifests of about limit bytes.
-func NewTracker(limit int64) *Tracker {
+func NewTracker(index *manifest.Index, limit int64) *Tracker {
 	return &Tracker{
+		Index:   index,
 		Streams: media.NewStreamTracker(MaxStreams, limit),
 		files:   hashlru.New[string, *rangedFile](MaxStreams),
 		ranges:  hashlru.New[fileRange, struct{}](maxListedRanges),
-		parents: hashlru.New[string, string](MaxStreams),
 		started: hashlru.New[string, time.Time](MaxStreams),
 	}
 }
@@ -47,18 +49,17 @@ func (l *Tracker) Ping() {
 	l.started.Len()
 }
 
-// ManifestOf returns the tracked manifest that has the given name, or that lists it. The templates of an MPD are not
-// expanded, so a numbered file in one of its segment directories counts as listed.
+// ManifestOf returns the tracked manifest that has the given name, or that lists it.
 func (l *Tracker) ManifestOf(name string) *media.PlaylistSummary {
 	if of := l.Streams.Lookup(name); of != nil {
 		return of
 	}
-	name = media.TrimQuery(name)
-	if EndsInNumber(name) {
-		dir, _ := path.Split(name)
-		return l.Streams.Lookup(dir)
+	f := l.Index.Lookup(keys.ParseTarget(keys.CanonicalPath(name)).Path)
+	if !f.IsDASH {
+		return nil
 	}
-	return nil
+	dir, _ := path.Split(media.TrimQuery(name)) // finds an MPD whose key has a query
+	return cmp.Or(l.Streams.Lookup(keys.HostPrefix(name)+keys.EscapePath(f.Manifest)), l.Streams.Lookup(dir))
 }
 
 // EndsInNumber reports whether name ends in a digit, ignoring its extension.
@@ -116,4 +117,10 @@ func (l *Tracker) StartDirective(host, name string) string {
 	default:
 		return "max-age=" + strconv.Itoa(int(age/time.Second))
 	}
+}
+
+// TargetOf splits a URI of media.PlaylistSummary.Tracks.
+func TargetOf(uri string) keys.RequestTarget {
+	name, query, _ := strings.Cut(uri, "?")
+	return keys.RequestTarget{Path: name, Query: query}
 }

@@ -2,18 +2,15 @@ package prefetch
 
 import (
 	"cmp"
-	"path"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
-	"weak"
 
 	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/proxy/playlist"
-	"weir/proxy/search"
 )
 
 // A track is a Representation. A segment's value is its number or time in the template, or its index in the list.
@@ -22,11 +19,8 @@ type track struct {
 	manifest *media.PlaylistSummary
 }
 
-// trackOf returns the track that has a segment or init section, or nil. m may be nil.
+// trackOf returns the track that has a segment or init section, or nil.
 func trackOf(m *media.PlaylistSummary, name string) (found *track) {
-	if m == nil {
-		return nil
-	}
 	for i := range m.Tracks {
 		t := track{&m.Tracks[i], m}
 		if live.TargetOf(t.Init).Path == name {
@@ -83,16 +77,12 @@ func (t *track) segment(value int64) keys.RequestTarget {
 	return keys.RequestTarget{}
 }
 
-// OnManifest indexes the tracks of an MPD. It returns the new segments that viewers of a live one wait for.
+// OnManifest notes the ranged files of an MPD. It returns the new segments that viewers of a live one wait for.
 func (p *Prefetcher) OnManifest(host string, m *media.PlaylistSummary) (next []keys.RequestTarget) {
 	for i := range m.Tracks {
 		t := track{&m.Tracks[i], m}
-		first := t.segment(0).Path
-		for _, key := range []string{search.Family(first), path.Dir(first), search.Family(live.TargetOf(t.Init).Path)} {
-			p.mpds.Add(host+key, weak.Make(m))
-		}
 		if len(t.Segments) == 1 {
-			p.OnRanges(host, first, nil)
+			p.OnRanges(host, t.segment(0).Path, nil)
 		}
 		last, isWatched := p.awaited.Get(host + t.name())
 		if value, exists := t.following(last); isWatched && exists {

@@ -2,16 +2,13 @@
 package prefetch
 
 import (
-	"path"
 	"slices"
 	"time"
-	"weak"
 
 	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/proxy/hashlru"
-	"weir/proxy/search"
 	"weir/proxy/uplink"
 )
 
@@ -29,12 +26,11 @@ type Prefetcher struct {
 	manifests *live.Tracker
 	keys      *keys.Config
 
-	mpds     *hashlru.Map[string, weak.Pointer[media.PlaylistSummary]] // by search.Family their files
-	longest  *hashlru.Map[string, int64]                               // the largest segment of a file with ranges
-	expected *hashlru.Map[place, time.Time]                            // when the segment before was requested
-	awaited  *hashlru.Map[string, int64]                               // by live Representation: the last segment requested
-	played   *hashlru.Map[string, time.Time]                           // by title: when it played beyond its start
-	guesses  *hashlru.Map[string, *uplink.Demand]                      // by rendition: the fill of its first segment
+	longest  *hashlru.Map[string, int64]          // the largest segment of a file with ranges
+	expected *hashlru.Map[place, time.Time]       // when the segment before was requested
+	awaited  *hashlru.Map[string, int64]          // by live Representation: the last segment requested
+	played   *hashlru.Map[string, time.Time]      // by title: when it played beyond its start
+	guesses  *hashlru.Map[string, *uplink.Demand] // by rendition: the fill of its first segment
 }
 
 // A File is what a viewer has requested.
@@ -54,7 +50,6 @@ type place struct {
 func New(manifests *live.Tracker, k *keys.Config) *Prefetcher {
 	return &Prefetcher{
 		manifests: manifests, keys: k,
-		mpds:     hashlru.New[string, weak.Pointer[media.PlaylistSummary]](maxEntries),
 		longest:  hashlru.New[string, int64](maxEntries),
 		expected: hashlru.New[place, time.Time](maxEntries),
 		awaited:  hashlru.New[string, int64](maxEntries),
@@ -73,19 +68,19 @@ type rendition struct {
 // renditionOf finds the rendition of a segment or init section.
 func (p *Prefetcher) renditionOf(f File) (r rendition, ok bool) {
 	host := f.Key.Host()
-	if m := p.manifests.Streams.Lookup(f.Key.Stream()); m != nil {
-		return rendition{name: host + m.Path, manifest: m}, len(m.Segments) > 0
-	}
-	if p.mpds.Len() == 0 {
+	m := p.manifests.ManifestOf(f.Key.Stream())
+	if m == nil {
 		return r, false
 	}
-	for _, key := range []string{search.Family(f.Path), path.Dir(f.Path)} {
-		known, _ := p.mpds.Get(host + key)
-		if t := trackOf(known.Value(), f.Path); t != nil {
-			return rendition{host + t.name(), t.manifest, t}, true
-		}
+	if t := trackOf(m, f.Path); t != nil {
+		return rendition{host + t.name(), m, t}, true
 	}
-	return r, false
+	return rendition{name: host + m.Path, manifest: m}, len(m.Segments) > 0
+}
+
+// titleOf returns a name that the renditions of one title share.
+func (p *Prefetcher) titleOf(f File) string {
+	return f.Key.Host() + p.manifests.Index.Lookup(keys.PathOf(f.Path)).Referrer.Title
 }
 
 func (r rendition) hasInit(name string) bool {
@@ -124,7 +119,7 @@ func (p *Prefetcher) OnMiss(f File, fetch func(keys.RequestTarget) *uplink.Deman
 		}
 		return
 	}
-	playedAt, _ := p.played.Get(p.manifests.TitleOf(f.Key.Host(), r.manifest))
+	playedAt, _ := p.played.Get(p.titleOf(f))
 	if first := r.start(); first.Path != "" && time.Since(playedAt) > playTTL {
 		p.guesses.Add(r.name, fetch(first))
 	}
@@ -138,7 +133,7 @@ func (p *Prefetcher) After(f File, n int) ([]keys.RequestTarget, time.Duration) 
 		return nil, 0
 	}
 	if f.Path != r.start().Path {
-		p.played.Add(p.manifests.TitleOf(f.Key.Host(), r.manifest), time.Now())
+		p.played.Add(p.titleOf(f), time.Now())
 	}
 	if r.track != nil {
 		return p.afterInMPD(f, r, n), r.manifest.Duration()
