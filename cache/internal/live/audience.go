@@ -1,6 +1,7 @@
 package live
 
 import (
+	"cmp"
 	"path"
 	"strings"
 	"time"
@@ -20,15 +21,15 @@ func (l *Tracker) TraitsOf(k keys.Key, name string) (traits popularity.Traits) {
 	isSegment := manifest != nil || playlist.Of(keys.PathOf(name)).IsStreamResource()
 	switch {
 	case traits.IsLive: // the viewers of a live stream do not return to its earlier segments
-		traits.Window = windowOf(k, name, manifest)
+		traits.Window = l.windowOf(k, name, manifest)
 	case isSegment:
-		traits.Title = xxhash.Sum64String(k.Host() + titleOf(name, manifest))
+		traits.Title = l.renditionOf(k, name)
 	}
 	return traits
 }
 
 // windowOf returns how long a live manifest lists a segment. Players that lag request it for a little longer.
-func windowOf(k keys.Key, name string, manifest *media.PlaylistSummary) popularity.Window {
+func (l *Tracker) windowOf(k keys.Key, name string, manifest *media.PlaylistSummary) popularity.Window {
 	const lag = 3 // segments
 	segments := len(manifest.Segments)
 	switch {
@@ -41,7 +42,7 @@ func windowOf(k keys.Key, name string, manifest *media.PlaylistSummary) populari
 		return popularity.Window{}
 	}
 	return popularity.Window{
-		Rendition: xxhash.Sum64String(k.Host() + titleOf(name, manifest)),
+		Rendition: l.renditionOf(k, name),
 		Segments:  (segments + lag) * partsPerSegment(manifest),
 		Duration:  time.Duration(segments+lag) * manifest.Duration(),
 	}
@@ -55,16 +56,10 @@ func partsPerSegment(manifest *media.PlaylistSummary) int {
 	return 1 + int(manifest.Duration()/manifest.PartTarget)
 }
 
-// titleOf returns a name that the segments of one rendition share. That is their path without its number, which needs
-// no manifest. If the playlist shows that they are named otherwise, it is the path of its first segment.
-func titleOf(segment string, manifest *media.PlaylistSummary) string {
-	if manifest != nil && len(manifest.Segments) > 0 {
-		first, last := manifest.Segments[0].Path, manifest.Segments[len(manifest.Segments)-1].Path
-		if first == last || trimNumber(first) != trimNumber(last) {
-			return first
-		}
-	}
-	return trimNumber(segment)
+// renditionOf returns a hash that the segments of one rendition share. Without a manifest, that is of their path without
+// its number.
+func (l *Tracker) renditionOf(k keys.Key, name string) uint64 {
+	return xxhash.Sum64String(k.Host() + cmp.Or(l.Index.Lookup(keys.PathOf(name)).Rendition, trimNumber(name)))
 }
 
 // trimNumber removes the extension of a path, and the digits before it.

@@ -4,17 +4,17 @@ import (
 	"testing"
 
 	"weir/cache/keys"
-	"weir/cache/media"
+	"weir/proxy/manifest"
 )
 
 func TestTitleOf(t *testing.T) {
 	f := func(a, b string, areListed, want bool) {
 		t.Helper()
-		var manifest *media.PlaylistSummary
+		l := NewTracker(manifest.NewIndex(), 1<<20)
 		if areListed {
-			manifest = &media.PlaylistSummary{Segments: []keys.RequestTarget{{Path: a}, {Path: b}}}
+			l.Index.Add("/i.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n"+a+"\n#EXTINF:2,\n"+b+"\n"))
 		}
-		if got := titleOf(a, manifest) == titleOf(b, manifest); got != want {
+		if got := l.renditionOf(keys.Key{}, a) == l.renditionOf(keys.Key{}, b); got != want {
 			t.Errorf("%s and %s are of one title: %v", a, b, got)
 		}
 	}
