@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 )
 
 // maxHookResults is the number of cached approvals, and the number of cached denials.
@@ -71,14 +72,8 @@ func (h *hookCache) add(sum [sha256.Size]byte, a *hookResult) {
 	to.Add(sum, a)
 }
 
-// trackingParams are query parameters that report player state or track advertising campaigns. They do not affect
-// authorization, and some change with every segment. A trailing * matches any suffix. Never add a parameter that
-// identifies a viewer or stream: an approval for one value would apply to all.
-var trackingParams = [...]string{
-	"CMCD",   // Common Media Client Data, CTA-5004
-	"_HLS_*", // LL-HLS delivery directives, RFC 8216bis §6.2.5
-	"utm_*", "fbclid", "gclid", "gclsrc", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl",
-}
+// trackingParams do not affect authorization, and some change with every segment.
+var trackingParams = (httprule.Directive | httprule.PlayerState | httprule.Campaign).Names()
 
 // withoutTracking returns query without its trackingParams. Names are matched without decoding.
 func withoutTracking(query string) string {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 )
 
 // A Key identifies a cached resource; Vary then selects among its variants. It holds the host, path and query that are
@@ -30,18 +31,7 @@ type Config struct {
 // DefaultIgnore lists query parameters that identify or authorize a viewer but do not select content, so that all
 // viewers can share an object. It omits names by which some origins select content (v, t, st, start, id, key, hash),
 // and signatures that only the origin can verify (X-Amz-*, md5).
-var DefaultIgnore = proxy.QueryFilter{
-	// Credentials: generic, Akamai, CloudFront, Wowza and Nimble Streamer.
-	"token", "access_token", "auth_token", "jwt", "sig", "signature", "exp", "expires",
-	"hdnea", "hdnts", "hdntl", "__gda__",
-	"policy", "key-pair-id",
-	"wowzatoken*", "wmsauthsign",
-	// Session IDs and Common Media Client Data (CTA-5004).
-	"session", "sessionid", "session_id", "sid", "wowzasessionid", "nimblesessionid", "cmcd",
-	// Campaign tracking and jQuery's cache buster.
-	"utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_gl",
-	"_",
-}
+var DefaultIgnore = httprule.Ignored.Filter()
 
 // Of returns the cache key of a request.
 func (r *Config) Of(req *http.Request) Key {

@@ -15,9 +15,9 @@ import (
 // This file has the options that concern the viewer's request: credential and drop-request-header.
 
 // SelectingParameters are the query parameters that are known not to be credentials. An origin may check any other.
-var SelectingParameters = proxy.QueryFilter{
-	"_hls_*", "v", "ver", "version", "rev", "m", "start", "end", "lang", "quality", "format", "width", "height",
-}
+var SelectingParameters = (Directive | Selector).Filter()
+
+var uncheckedParameters = (Directive | Selector | Tracking).Filter()
 
 // credentialWords are substrings of header names that suggest a credential.
 var credentialWords = []string{
@@ -44,7 +44,7 @@ func IsExpiredLink(req *http.Request, status int) bool {
 			return true
 		}
 	}
-	return SelectingParameters.Strip(req.URL.RawQuery) != ""
+	return uncheckedParameters.Strip(req.URL.RawQuery) != ""
 }
 
 // Credentials is the value of the option credential: what identifies a viewer, and does not select the media.

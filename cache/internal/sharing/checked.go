@@ -9,7 +9,6 @@ import (
 
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy"
 	"weir/proxy/httprule"
 )
 
@@ -61,11 +60,7 @@ func (r *Request) CanJoin(fill *Request) bool {
 	return r.CoalesceKey == fill.CoalesceKey // only that of a checked request is empty
 }
 
-// trackingParameters are the parameters and cookies that players and analytics add. No origin checks them, and some
-// change with every request.
-var trackingParameters = proxy.QueryFilter{
-	"cmcd", "utm_*", "fbclid", "gclid", "dclid", "gbraid", "wbraid", "msclkid", "_ga", "_ga_*", "_gid", "_gl", "_",
-}
+var trackingParameters = httprule.Tracking.Filter()
 
 // IsTracking reports whether a parameter or a cookie is one of the trackingParameters.
 func IsTracking(pair string) bool { return trackingParameters.Has(pair) }

@@ -9,6 +9,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/httprule"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/renumber"
@@ -87,14 +88,13 @@ func (res Response) LastSegment(base *url.URL) string {
 const blockingPrefix = "_HLS_"
 
 var (
-	deliveryDirectives = proxy.QueryFilter{"_hls_*"}
+	deliveryDirectives = httprule.Directive.Filter()
 	skipDirective      = proxy.QueryFilter{"_hls_skip"}
 	// srsSession is in the URL of each SRS viewer, although all get the same numbers.
 	srsSession = proxy.QueryFilter{"hls_ctx"}
 	// perViewerParams are query parameters that vary by viewer or time without selecting a different playlist. Any
 	// other parameter makes a playlist distinct, which at worst prevents a comparison.
-	perViewerParams = proxy.QueryFilter{"_hls_*", "token", "jwt", "sig", "signature", "hmac", "exp", "expires",
-		"hdnts", "hdnea", "hdntl", "policy", "key-pair-id", "_", "cmcd"}
+	perViewerParams = (httprule.Directive | httprule.Token | httprule.Tracking).Filter()
 )
 
 // SelectingQuery returns the parameters of u that may select a playlist.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
@@ -142,7 +142,6 @@ func pairsOf(req *http.Request) iter.Seq[string] {
 	}
 }
 
-// sessionNames are the names under which MediaMTX, SRS, Restreamer, Wowza and Nimble Streamer issue session IDs.
-var sessionNames = proxy.QueryFilter{"session*", "hlssession", "hls_ctx", "sid", "wowzasessionid", "nimblesessionid"}
+var sessionNames = httprule.Session.Filter()
 
 func hasSessionName(pair string) bool { return sessionNames.Has(pair) }

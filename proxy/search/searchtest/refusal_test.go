@@ -18,7 +18,7 @@ func TestExpiredLinkDoesNotReachTheBackup(t *testing.T) {
 		{"/a/1.ts", []string{"Authorization", "Bearer x"}, 410},
 		{"/a/1.key", []string{"Cookie", "link=x"}, 410},
 		{"/a.mp4", nil, 200},
-		{"/a/1.ts?v=2", []string{"X-Playback-Session-Id", "x"}, 200},
+		{"/a/1.ts?v=2&CMCD=x&_=1", []string{"X-Playback-Session-Id", "x"}, 200},
 	} {
 		for _, m := range []mode{proxied, filled} {
 			synctest.Test(t, func(t *testing.T) {

@@ -152,8 +152,7 @@ func (r *Registry) CredentialOf(v *proxy.Viewer, k StreamKey) Credential {
 	return c
 }
 
-// perRequestParameters change with each request of a player (CTA-5004).
-var perRequestParameters = proxy.QueryFilter{"cmcd"}
+var perRequestParameters = httprule.PlayerState.Filter()
 
 // fullKey returns k with all the parameters of v that are meant for the origin.
 func (r *Registry) fullKey(v *proxy.Viewer, k StreamKey) StreamKey {
