@@ -224,21 +224,25 @@ func (g *Gate) Audiences() map[string]Audience {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	all := make(map[string]Audience, len(st.streams))
-	for _, slot := range st.slots {
-		usage := st.streams[slot.stream]
-		if usage == nil || !slot.isWatching() {
-			continue
-		}
-		a := all[slot.stream]
-		a.Viewers = usage.viewers
-		a.Egress += slot.egress
-		a.MaxEgress = max(a.MaxEgress, slot.egress)
-		a.CachedBytes += slot.cached.Load()
-		a.FilledBytes += slot.filled.Load()
+	add := func(title string, slot *viewerSlot) {
+		a, titles := all[title], int64(1+len(slot.others)) // a slot's bytes are not counted by title
+		a.Viewers = st.streamViewers(title) + st.otherViewers[title]
+		a.Egress += slot.egress / proxy.BitRate(titles)
+		a.MaxEgress = max(a.MaxEgress, slot.egress/proxy.BitRate(titles))
+		a.CachedBytes += slot.cached.Load() / titles
+		a.FilledBytes += slot.filled.Load() / titles
 		for d := range a.Deliveries {
 			a.Deliveries[d] += uint64(slot.deliveries[d].Load())
 		}
-		all[slot.stream] = a
+		all[title] = a
+	}
+	for _, slot := range st.slots {
+		if slot.isWatching() {
+			add(slot.stream, slot)
+		}
+		for _, o := range slot.others {
+			add(o.title, slot)
+		}
 	}
 	return all
 }

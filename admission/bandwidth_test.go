@@ -69,7 +69,7 @@ func TestPlaylistBandwidth(t *testing.T) {
 		}
 	}
 	ask("/movie/main.m3u8", g.o.Assume)
-	g.streams.addPlaylist("/movie/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
+	g.streams.Add("/movie/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
 	ask("/movie/high/index.m3u8", 5500000)
 	ask("/movie/high/1.ts", 5500000)
 }

@@ -10,6 +10,7 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"weir/proxy"
+	"weir/proxy/manifest"
 	"weir/proxy/roster"
 )
 
@@ -20,12 +21,13 @@ const takeoversPerWindow = 3
 
 // joinRoster connects the gate to the other edges.
 func (g *Gate) joinRoster(r *roster.Roster) {
-	g.roster, g.streams.roster, g.slots.onChange = r, r, g.announceRoom
+	g.roster, g.slots.onChange = r, g.announceRoom
+	g.streams.OnLink = func(l manifest.Link) { r.AnnounceFolder(roster.Folder(l)) }
 	g.redirects.recent, _ = lru.New[roster.ID, sentRedirect](maxRemembered) // fails only for size 0
 	if g.o.Cluster == "sum" {
 		g.slots.roster = r
 	}
-	r.SetAdmission(rosterAdmission{g.slots, g.streams})
+	r.SetAdmission(rosterAdmission{g.slots})
 }
 
 // rosterID returns the ID of an HTTP viewer, which is the same at all edges.
@@ -104,10 +106,7 @@ func (g *Gate) awaitClaim(ctx context.Context, v *proxy.Viewer) bool {
 }
 
 // A rosterAdmission implements roster.Admission.
-type rosterAdmission struct {
-	slots   *viewerSlotTable
-	streams *urlStreamIndex
-}
+type rosterAdmission struct{ slots *viewerSlotTable }
 
 func (a rosterAdmission) ClaimLost(id roster.ID) {
 	a.slots.mu.Lock()
@@ -123,11 +122,16 @@ func (a rosterAdmission) SessionTimeout() time.Duration {
 	return a.slots.o.Window
 }
 
-func (a rosterAdmission) Folders() []roster.Folder { return a.streams.subfolders() }
+func (a rosterAdmission) Folders() (all []roster.Folder) {
+	for _, l := range a.slots.index.Links() {
+		all = append(all, roster.Folder(l))
+	}
+	return all
+}
 
 func (a rosterAdmission) AddFolders(all []roster.Folder) {
 	for _, f := range all {
-		if a.streams.addSubfolder(f) {
+		if a.slots.index.AddLink(manifest.Link(f)) {
 			a.slots.removeDuplicates(f)
 		}
 	}

@@ -223,7 +223,7 @@ func TestSingleViewerLinkAcrossEdges(t *testing.T) {
 			return c.edges[edge%len(c.edges)].serve(v)
 		}
 		proxytest.Must(t, get(0, livePlaylist, 1))
-		c.edges[0].streams.addPlaylist(livePlaylist, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhd/a.m3u8\n"))
+		c.edges[0].streams.Add(livePlaylist, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=9\nhd/a.m3u8\n"))
 		for i := range 60 {
 			proxytest.Must(t, get(i+1, "/live/hd/a.m3u8", 1))
 			if i == 30 {

@@ -22,6 +22,8 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/httprule"
+	"weir/proxy/manifest"
+	"weir/proxy/playlist"
 	"weir/proxy/roster"
 )
 
@@ -41,6 +43,7 @@ type Config struct {
 	Log     *zap.Logger
 	Alerts  *alert.Registry // may be nil
 	Roster  *roster.Roster  // nil outside a cluster with keys
+	Streams *manifest.Index // that of the modes; may be nil
 
 	// Rules returns the value of -rule. It may be nil.
 	Rules func() *httprule.Set
@@ -64,7 +67,7 @@ type Gate struct {
 	handler     *reloadableHandler   // the result of Wrap; nil before it is called
 	resolver    proxy.Resolver       // next, if it is one
 	ladders     proxy.LadderResolver // likewise
-	streams     *urlStreamIndex
+	streams     *proxiedStreams
 	slots       *viewerSlotTable
 	refusals    refusalCounter
 	roster      *roster.Roster // may be nil
@@ -83,7 +86,7 @@ var (
 // option with its flag.
 func New(cfg Config) (*Gate, error) {
 	g := &Gate{
-		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers, streams: newStreamIndex(),
+		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers,
 		changed: make(chan struct{}, 1), alerts: cfg.Alerts, rules: cfg.Rules,
 	}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
@@ -98,6 +101,8 @@ func New(cfg Config) (*Gate, error) {
 	g.connections = newConnLimiter(g.o.connectionLimit(), g.o.ClientConnections, exempt)
 	g.shedder = shed.New(g.o.shedLimits(), g.log)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
+	g.slots.index = cmp.Or(cfg.Streams, g.slots.index)
+	g.streams = newProxiedStreams(g.slots.index)
 	if cfg.Roster != nil {
 		g.joinRoster(cfg.Roster)
 	}
@@ -169,7 +174,7 @@ func (g *Gate) Ping() {
 	r := g.policy()
 	g.slots.len()
 	g.connections.len()
-	g.streams.size()
+	g.streams.Len()
 	g.bans.check(netip.Addr{}, time.Now()) //nolint:errcheck // only its lock matters
 	r.rates.len()
 	r.credentials.CacheSize()
@@ -351,11 +356,10 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	}
 	id := g.identify(v)
 	p, estimated := g.slots.reuse(&id)
-	if p != nil && !estimated {
-		return p.ticket(req), nil
+	if estimated && id.rate > 0 {
+		g.slots.correctEstimate(p, id.rate)
 	}
 	if p != nil {
-		g.slots.correctEstimate(p, g.declaredRate(v, &id))
 		return p.ticket(req), nil
 	}
 	p, err := g.admitOrRedirect(ctx, v, req)
@@ -365,19 +369,10 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	return p.ticket(req), nil
 }
 
-// declaredRate returns the bitrate that a playlist declares for the request of an HTTP viewer, or 0.
-func (g *Gate) declaredRate(v *proxy.Viewer, id *viewerIdentity) proxy.BitRate {
-	if v.Protocol != "http" {
-		return 0
-	}
-	return withOverhead(g.streams.rate(id.stream, v.Path))
-}
-
 // admitOrRedirect returns a slot for a viewer that has none to reuse, or else a redirect or a refusal.
 func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admittedViewer) (*viewerSlot, error) {
 	admit := func() (*viewerSlot, error) {
 		id := g.identify(v) // a claim may come with the folders of its stream
-		id.rate = g.declaredRate(v, &id)
 		return g.slots.admit(&id, req, time.Now())
 	}
 	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
@@ -455,6 +450,8 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	id.key.subject, id.key.addr = v.Subject, id.client
 	k := kindOf(v, v.Path)
 	id.download, id.playlist = !k.IsManifest() && !k.IsStreamResource(), k.IsManifest()
+	f := g.streams.Lookup(v.Path)
+	id.rate = withOverhead(f.PeakRate)
 	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
 		id.key.stream, id.stream = r.Stream, r.Stream
 		if r.Query != "" {
@@ -462,12 +459,24 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 		}
 		return id
 	}
-	stream, single := g.streams.streamOf(v.Path)
-	if single && g.slots.hasSlot(g.folderKey(v)) {
-		stream = g.streams.folderStream(v.Path)
+	id.key.stream, id.stream, id.top = f.Folder, f.Title, f.Top
+	isSingle := isStandalone(playlist.Of(v.Path))
+	if !isSingle && !f.IsShared && f.Referrer == f.Stream {
+		return id
 	}
-	id.key.stream, id.stream = stream, stream
+	switch held := g.slots.heldFolder(id.key, &f); {
+	case held == "" && isSingle:
+		id.key.stream, id.stream, id.top = v.Path, v.Path, ""
+	case held != "" && held != f.Folder:
+		id.key.stream, id.stream, id.top = held, held, ""
+	}
 	return id
+}
+
+// isStandalone reports whether a file of kind k may be a complete download, such as movie.mp4 or an archive. It is a
+// stream of its own, unless the viewer plays one that it may be part of.
+func isStandalone(k playlist.Kind) bool {
+	return k == playlist.Numbered || k == playlist.Download || k == playlist.Archive
 }
 
 // StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
@@ -476,16 +485,11 @@ func (g *Gate) StreamOf(v *proxy.Viewer) (stream string, isPlaying bool) {
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()
 	slot := g.slots.http[id.key]
+	if slot != nil && id.top == "" && !id.playlist {
+		id.stream = slot.stream
+	}
 	return id.stream, slot != nil && slot.playlist && slot.succeeded
 }
 
-// folderKey returns the key of the slot that v would hold as a viewer of the stream in the requested file's folder. If
-// v already holds that slot, the file counts as part of that stream, even if it is named like a download.
-func (g *Gate) folderKey(v *proxy.Viewer) httpSlotKey {
-	return httpSlotKey{
-		subject: v.Subject, addr: addresses.Client(v.Addr.Addr()), stream: g.streams.folderStream(v.Path),
-	}
-}
-
-// isPlaying reports whether v has requested a playlist or segment of the stream in the folder of the requested file.
-func (g *Gate) isPlaying(v *proxy.Viewer) bool { return g.slots.isPlaying(g.folderKey(v)) }
+// isPlaying reports whether v has requested a playlist or segment of the stream that the requested file counts toward.
+func (g *Gate) isPlaying(v *proxy.Viewer) bool { return g.slots.isPlaying(g.identify(v).key) }

@@ -19,7 +19,7 @@ type viewerStatus struct {
 	ID       string    `json:"id"` // unique on this node, and never reused
 	Address  string    `json:"address"`
 	User     string    `json:"user,omitempty"`
-	Path     string    `json:"path"`     // the stream; for an HTTP origin, a playlist's folder or a file
+	Path     string    `json:"path"`     // the stream; for an HTTP origin, see manifest.Stream.Title
 	Protocol string    `json:"protocol"` // see proxy.Viewer
 	Since    time.Time `json:"since"`
 	Bytes    int64     `json:"sent_bytes"`
@@ -61,9 +61,10 @@ func (f *viewerFilter) matches(p *viewerSlot) bool {
 	if f.tokenID != "" && f.tokenID != p.token.id {
 		return false
 	}
+	isOfPath := func(o otherTitle) bool { return o.isCounted && o.title == f.path }
 	return (!f.prefix.IsValid() || f.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
 		(f.user == "" || f.user == p.subject) &&
-		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream))
+		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream) || slices.ContainsFunc(p.others, isOfPath))
 }
 
 // list returns up to limit viewers that match w, newest first, the number of matches, and whether more follow.
@@ -73,8 +74,8 @@ func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus,
 	if w.isConnected {
 		all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return p.key != (httpSlotKey{}) && p.open == 0 })
 	}
+	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) })
 	st.mu.Unlock()
-	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return !w.matches(p) }) // reads only immutable fields
 	total = len(all)
 	all = slices.DeleteFunc(all, func(p *viewerSlot) bool { return w.before != 0 && p.id >= w.before })
 	slices.SortFunc(all, func(a, b *viewerSlot) int { return cmp.Compare(b.id, a.id) })
@@ -98,7 +99,7 @@ func (st *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus
 		return viewer, nil, false
 	}
 	p := st.slots[i]
-	st.kicked.Add(p.kickKey(), until)
+	st.kicked.Add(p.kickKeys()[0], until)
 	viewer = p.status()
 	return viewer, st.evict(p), true
 }
@@ -110,7 +111,7 @@ func (st *viewerSlotTable) block(key httpSlotKey, until time.Time) (served []pro
 	defer st.mu.Unlock()
 	st.kicked.Add(key, until)
 	for _, p := range st.http {
-		if p.kickKey() == key {
+		if keys := p.kickKeys(); slices.Contains(keys[:], key) {
 			served = append(served, st.evict(p)...)
 		}
 	}
@@ -137,15 +138,19 @@ func (st *viewerSlotTable) blockedUntil(key httpSlotKey) (until time.Time) {
 	return until
 }
 
-// kickKey returns the key that identifies a kicked viewer when it reconnects, over HTTP or RTSP.
-func (id *viewerIdentity) kickKey() httpSlotKey {
-	return httpSlotKey{addr: id.client, subject: id.subject, stream: id.stream}
+// kickKeys returns the keys that identify a kicked viewer when it reconnects, over HTTP or RTSP: that of its slot, and
+// that of its title, which other edges send.
+func (id *viewerIdentity) kickKeys() [2]httpSlotKey {
+	folder := cmp.Or(id.key.stream, id.stream)
+	return [...]httpSlotKey{{id.client, id.subject, folder, 0}, {id.client, id.subject, id.stream, 0}}
 }
 
 // checkKicked returns a refusal if the viewer was kicked and is still blocked. st.mu must be held.
 func (st *viewerSlotTable) checkKicked(id *viewerIdentity, now time.Time) error {
-	if until, ok := st.kicked.Peek(id.kickKey()); ok && now.Before(until) {
-		return &proxy.Refusal{Reason: proxy.Banned, RetryAfter: until.Sub(now), Err: errKicked}
+	for _, key := range id.kickKeys() {
+		if until, ok := st.kicked.Peek(key); ok && now.Before(until) {
+			return &proxy.Refusal{Reason: proxy.Banned, RetryAfter: until.Sub(now), Err: errKicked}
+		}
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 // it reach the next handler with their original ResponseWriter.
 type middleware struct {
 	next        proxy.Handler
-	streams     *urlStreamIndex
+	streams     *proxiedStreams
 	isPlaying   func(*proxy.Viewer) bool // reports whether the viewer plays the stream of the file's folder
 	pace        proxy.BitRate            // 0 disables pacing
 	burst       proxy.Bytes
@@ -22,7 +22,7 @@ type middleware struct {
 }
 
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
-func newMiddleware(next proxy.Handler, o *Options, s *urlStreamIndex, watches func(*proxy.Viewer) bool) proxy.Handler {
+func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, watches func(*proxy.Viewer) bool) proxy.Handler {
 	w := &middleware{
 		next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst,
 		tokenParams: o.credentials().TokenParameters(),

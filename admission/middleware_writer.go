@@ -1,15 +1,41 @@
 package admission
 
 import (
+	"hash/maphash"
 	"io"
 	"net/http"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/declaration"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 )
+
+// smallPlaylist is the size in bytes up to which every response is copied. A larger playlist is copied only when
+// declaration.Index samples it, which bounds the memory and the CPU time of all viewers together.
+const smallPlaylist = 64 << 10
+
+// proxiedStreams learns from the manifests that viewers get, which include those from disk and from the splitter.
+type proxiedStreams struct {
+	*manifest.Index
+	declared *declaration.Index
+	seed     maphash.Seed
+	recent   [1024]atomic.Uint64 // see isRepeated
+}
+
+func newProxiedStreams(x *manifest.Index) *proxiedStreams {
+	return &proxiedStreams{Index: x, declared: declaration.NewIndex(), seed: maphash.MakeSeed()}
+}
+
+// isRepeated reports whether it has recently been called with the same arguments. Compressed responses miss the fast
+// path, so every cache hit would otherwise be decoded.
+func (s *proxiedStreams) isRepeated(path string, body []byte) bool {
+	sum := maphash.String(s.seed, path) ^ maphash.Bytes(s.seed, body)
+	return s.recent[sum%uint64(len(s.recent))].Swap(sum) == sum
+}
 
 // A responseWriter sets the token cookie on a response, paces its body, or copies it for playlist parsing. It is not
 // safe for concurrent use.
@@ -143,9 +169,11 @@ func (w *responseWriter) finish() {
 	if !ok {
 		return
 	}
-	streams.addPlaylist(w.path, text)
+	streams.Add(w.path, text)
 	if w.isSample {
-		streams.declared.Add(streams.folderStream(w.path), w.path, text)
+		f := streams.Lookup(w.path)
+		streams.declared.Add(f.Folder, w.path, text)
+		streams.declared.Add(manifest.TrimExt(f.Top), w.path, text) // its title once the folder has a second stream
 	}
 }
 

@@ -42,6 +42,10 @@ type viewerSlot struct {
 	seen       time.Time      // end of the last request
 	prev, next *viewerSlot    // links in the idle list; nil while a request is open
 	index      int            // position in table.slots
+
+	others       []otherTitle
+	overlapSince time.Time // since when there are others
+	playedAt     time.Time // when the slot's own title was last requested, while there are others
 }
 
 // A viewerIdentity holds the client, user and stream that a viewer counts toward.
@@ -49,10 +53,11 @@ type viewerIdentity struct {
 	// download reports that an HTTP viewer has requested only files so far, no playlist or segment. In a slot, table.mu
 	// guards download and rate.
 	download bool
-	playlist bool        // a playlist or manifest has been requested; guarded like download
-	key      httpSlotKey // zero for RTSP
-	client   netip.Addr  // see addresses.Client
-	stream   string
+	playlist bool               // a playlist or manifest has been requested; guarded like download
+	key      httpSlotKey        // zero for RTSP
+	client   netip.Addr         // see addresses.Client
+	stream   string             // guarded like download
+	top      string             // the outermost manifest of a proxied stream, if the request is known to be part of it
 	ladder   *proxy.LadderGroup // of the stream; nil if it has none, and in a slot
 	subject,
 	class string

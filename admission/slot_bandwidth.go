@@ -18,12 +18,14 @@ func (st *viewerSlotTable) sample(now time.Time) {
 	defer st.mu.Unlock()
 	st.expireIdle(now)
 	st.expireDescribed(now)
+	st.followRenames()
 	st.onChange()
 	var bytes, downloaded int64
 	for _, p := range st.slots {
 		if p.open > 0 {
 			st.claim(p)
 		}
+		st.dropOthers(p, func(o otherTitle) bool { return now.Sub(o.usedAt) > overlapTimeout })
 		n := p.sent.Swap(0)
 		p.total += n
 		samples := 1 + int(now.Sub(p.since).Abs()/sampleInterval)

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"net/netip"
 	"strings"
 	"sync"
@@ -9,6 +10,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/manifest"
 	"weir/proxy/roster"
 )
 
@@ -24,11 +26,12 @@ type viewerSlotTable struct {
 	changes  chan struct{}          // signals that usage has changed; capacity 1; nil if usage is not gossiped
 	onChange func()                 // called with mu held when the room may have changed
 	roster   *roster.Roster         // nil unless limits apply to a cluster with keys
+	index    *manifest.Index
 
 	mu              sync.Mutex
 	slots           []*viewerSlot // unordered
 	lastID          uint64
-	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKey
+	kicked          *simplelru.LRU[httpSlotKey, time.Time] // end of the block by kickKeys
 	clients         map[netip.Addr]int
 	streams         map[string]*streamUsage
 	subjects        map[string]int
@@ -43,6 +46,10 @@ type viewerSlotTable struct {
 	counted, publishers int                                           // slots other than guests; their publishers
 	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
 	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
+
+	otherViewers map[string]int             // by title; see otherTitle
+	renames      uint64                     // the last result of index.Renames
+	lastPlayed   map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
 }
 
 // A streamUsage is the viewer count and bitrate of one stream.
@@ -56,7 +63,8 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 	l := &viewerSlotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
 		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
-		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}}
+		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {},
+		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
@@ -68,18 +76,17 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 
 // reuse counts a new request on the slot that an HTTP viewer already holds. estimated is true if the slot's reserved
 // bandwidth is only an estimate. p is nil if there is no slot, or if the viewer has only downloaded files so far and
-// now requests a playlist or segment (see promote).
+// now requests a playlist or segment (see promote), or another title (see play).
 func (st *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated bool) {
 	if id.key == (httpSlotKey{}) {
 		return nil, false
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if p = st.http[id.key]; p == nil || p.download && !id.download {
+	if p = st.http[id.key]; p == nil || p.download && !id.download || !p.hasTitle(id) {
 		return nil, false
 	}
-	st.beginRequest(p)
-	p.playlist, p.token = p.playlist || id.playlist, id.token
+	st.beginRequest(p, id)
 	return p, p.estimated
 }
 
@@ -105,14 +112,16 @@ func (st *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
 func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*viewerSlot, error) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	if id.stream != id.key.stream && st.streams[id.key.stream] != nil { // its viewers may still have the folder's name
+		st.followRenames()
+	}
 	isHTTP := id.key != (httpSlotKey{})
 	if isHTTP {
 		if p := st.http[id.key]; p != nil {
-			if err := st.promote(p, id); err != nil {
+			if err := cmp.Or(st.play(p, id, now), st.promote(p, id)); err != nil {
 				return nil, err
 			}
-			st.beginRequest(p)
-			p.playlist, p.token = p.playlist || id.playlist, id.token
+			st.beginRequest(p, id)
 			return p, nil
 		}
 	}
@@ -147,11 +156,19 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 	return st.checkNew(id.client)
 }
 
-// hasSlot reports whether an HTTP viewer holds a slot at any edge.
-func (st *viewerSlotTable) hasSlot(k httpSlotKey) bool {
+// heldFolder returns the folder of a slot that an HTTP viewer holds at any edge, and that covers a file, or else "".
+func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return st.http[k] != nil || st.isInRoster(k)
+	for _, k.stream = range [...]string{f.Folder, f.Referrer.Folder} {
+		if st.http[k] != nil || st.isInRoster(k) {
+			return k.stream
+		}
+	}
+	if p := st.lastPlayed[k.addr]; f.IsShared && p != nil && p.key == (httpSlotKey{k.addr, k.subject, p.key.stream, 0}) {
+		return p.key.stream
+	}
+	return ""
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
@@ -174,25 +191,32 @@ func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
 func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o := st.o
 	subject := st.clusterCount(countBySubject, id.subject)
-	viewers := 0
-	for _, path := range id.streams() {
-		viewers += st.clusterCount(countByStream, path)
-	}
-	share := func(n int) int { return int(o.Classes.share(id.class, int64(n))) }
+	streamErr := st.checkStreamLimit(id)
 	switch {
 	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
 	case isAtLimit(st.clients[id.client], o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
-	case isAtLimit(viewers, share(o.PerStream)):
-		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
-	case isAtLimit(st.clusterViewers(), share(o.Viewers)):
+	case streamErr != nil:
+		return streamErr
+	case isAtLimit(st.clusterViewers(), int(o.Classes.share(id.class, int64(o.Viewers)))):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	if id.key == (httpSlotKey{}) {
 		return st.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
 	}
 	return st.checkBandwidth(id.class, 0, st.requestRate(id))
+}
+
+func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
+	viewers := st.otherViewers[id.stream]
+	for _, path := range id.streams() {
+		viewers += st.clusterCount(countByStream, path)
+	}
+	if isAtLimit(viewers, int(st.o.Classes.share(id.class, int64(st.o.PerStream)))) {
+		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
+	}
+	return nil
 }
 
 // isAtLimit reports whether n has reached limit. A limit of 0 means none.
@@ -252,13 +276,13 @@ func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.T
 	}
 	st.slots = append(st.slots, p)
 	st.clients[p.client]++
-	if st.streams[p.stream] == nil {
-		st.streams[p.stream] = &streamUsage{}
+	st.countSlot(p.stream, 1)
+	if p.playlist {
+		st.lastPlayed[p.client] = p
 	}
-	st.streams[p.stream].slots++
 	if p.key != (httpSlotKey{}) {
 		p.served = nil // an HTTP slot tracks this per request, in requestTicket
-		p.key.stream = p.stream
+		p.key.stream = strings.Clone(p.key.stream)
 		if p.key.subject != "" {
 			p.key.subject = p.subject
 		}
@@ -272,6 +296,17 @@ func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.T
 	}
 	st.claim(p)
 	return p
+}
+
+// countSlot adds n to the slots of a stream. st.mu must be held.
+func (st *viewerSlotTable) countSlot(stream string, n int) {
+	if st.streams[stream] == nil {
+		st.streams[stream] = &streamUsage{}
+	}
+	st.streams[stream].slots += n
+	if st.streams[stream].slots == 0 {
+		delete(st.streams, stream)
+	}
 }
 
 // setCounted adds a slot to this edge's usage, or takes it out. st.mu must be held.
@@ -326,9 +361,10 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 	if st.clients[p.client]--; st.clients[p.client] == 0 {
 		delete(st.clients, p.client)
 	}
-	st.streams[p.stream].slots--
-	if st.streams[p.stream].slots == 0 {
-		delete(st.streams, p.stream)
+	st.countSlot(p.stream, -1)
+	st.dropOthers(p, func(otherTitle) bool { return true })
+	if st.lastPlayed[p.client] == p {
+		delete(st.lastPlayed, p.client)
 	}
 	if p.key != (httpSlotKey{}) {
 		delete(st.http, p.key)
@@ -362,7 +398,11 @@ func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 // require the table's mutex, except for endRequest.
 
 // beginRequest counts an open request on an HTTP slot.
-func (st *viewerSlotTable) beginRequest(p *viewerSlot) {
+func (st *viewerSlotTable) beginRequest(p *viewerSlot, id *viewerIdentity) {
+	p.token, p.top = id.token, cmp.Or(p.top, id.top)
+	if id.playlist {
+		p.playlist, st.lastPlayed[p.client] = true, p
+	}
 	st.claim(p)
 	if p.open++; p.open > 1 {
 		return

@@ -10,6 +10,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/manifest"
 )
 
 // A refusalCounter counts refusals by reason, for both the metric and the status JSON.
@@ -106,14 +107,14 @@ func (g *Gate) Status() any {
 	s.Connections, _ = g.connections.len()
 	var watched int
 	watched, s.Banned = g.bans.len()
-	folders, variants := g.streams.size()
+	folders, variants, maxVariants := g.streams.Len()
 	s.Tables = map[string]tableSizeStatus{
 		"viewers over http":    {s.HTTP + s.Guests, maxHTTPSlots},
 		"addresses for a ban":  {watched, maxBans},
 		"addresses banned":     {s.Banned, maxBans},
 		"banned elsewhere":     {g.bans.remoteLen(time.Now()), maxRemoteBans},
 		"addresses with rates": {g.policy().rates.len(), maxRateBuckets},
-		"folders of playlists": {folders, maxFolders},
+		"folders of playlists": {folders, manifest.MaxSubfolders},
 		"variants":             {variants, maxVariants},
 	}
 	if known := g.policy().credentials; known != nil {

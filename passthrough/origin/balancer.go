@@ -20,6 +20,7 @@
 package origin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -101,6 +102,7 @@ func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balance
 		opts: &o, log: log.Named("passthrough"), groupHint: rate.Sometimes{Interval: time.Minute},
 		changed: make(chan struct{}, 1), catalog: catalog.New(groups), uplink: uplink.New(),
 	}
+	b.uplink.Streams = cmp.Or(o.Streams, b.uplink.Streams)
 	b.uplink.SetBandwidth(o.Bandwidth)
 	b.table = &originTable{
 		opts: b.opts, catalog: b.catalog, index: search.NewIndex(), changes: map[*catalog.Entry]bool{},

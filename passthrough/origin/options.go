@@ -11,6 +11,7 @@ import (
 	"weir/passthrough/failover"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
+	"weir/proxy/manifest"
 )
 
 // Options configures a Balancer. Origins and sources are stored unparsed, because package flag would print a rejected
@@ -27,6 +28,8 @@ type Options struct {
 	// Optional indicates that the edge can serve viewers without any origin, which suppresses the warning about having
 	// none.
 	Optional bool
+	// Streams is the index of proxied streams that admission control uses too. It may be nil.
+	Streams *manifest.Index
 	// Balance is the load-balancing strategy: p2c, leastconn, roundrobin or hash.
 	Balance string // default p2c
 	// Check is the interval between health checks of an origin. Zero disables them, leaving only passive checks.

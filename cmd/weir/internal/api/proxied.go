@@ -14,6 +14,7 @@ import (
 	"weir/passthrough/health"
 	"weir/proxy"
 	"weir/proxy/declaration"
+	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/stream"
 )
@@ -61,7 +62,7 @@ func (s *Server) relayedRTSP() map[string]proxiedStream {
 	return all
 }
 
-// servingOrigins returns the HTTP origins that have recently served each playlist or file, and each folder.
+// servingOrigins returns the HTTP origins that have recently served each file, title and folder.
 func (s *Server) servingOrigins() map[string][]string {
 	all := map[string][]string{}
 	for _, o := range s.cfg.Balancer.Servers() {
@@ -69,8 +70,9 @@ func (s *Server) servingOrigins() map[string][]string {
 			continue
 		}
 		for _, file := range o.Streams {
-			all[file] = append(all[file], o.Name)
-			all[path.Dir(file)] = append(all[path.Dir(file)], o.Name)
+			for _, name := range []string{file, manifest.TrimExt(file), path.Dir(file)} {
+				all[name] = append(all[name], o.Name)
+			}
 		}
 	}
 	return all

@@ -36,6 +36,7 @@ import (
 	"weir/proxy/event"
 	"weir/proxy/front"
 	"weir/proxy/httprule"
+	"weir/proxy/manifest"
 	"weir/proxy/outcome"
 	"weir/proxy/roster"
 	"weir/proxy/udp"
@@ -53,6 +54,7 @@ type Node struct {
 	api                       *api.Server // built after Admin, whose released routes it calls
 	Front                     *front.Front
 	admission                 *admission.Gate
+	proxied                   *manifest.Index
 	splitter                  *splitter.Splitter // nil if it is not in -mode
 	outcomes                  *outcome.Recorder
 	alerts                    alert.Registry
@@ -133,10 +135,12 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 
 // addAdmission builds admission control and the recorder of outcomes, and adds both to env.
 func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
+	n.proxied = manifest.NewIndex()
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
-		Rules: func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
+		Streams: n.proxied,
+		Rules:   func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
 	})
 	if err != nil {
 		return err
@@ -158,6 +162,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := *c.Origins
+	origins.Streams = n.proxied
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts

@@ -1,0 +1,119 @@
+package admission
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A client has one slot for all streams in a folder, because an edge that lacks their multivariant playlist cannot tell
+// renditions from channels. It thus counts once toward all limits but that of a stream, and has the same identity at
+// every edge. Its slot has the title that it plays.
+
+const (
+	// overlapTimeout is longer than a segment. A client that requests two titles for that long plays both.
+	overlapTimeout = 12 * time.Second
+	// maxOtherTitles bounds viewerSlot.others.
+	maxOtherTitles = 64
+)
+
+// An otherTitle is a further stream in the folder of a slot that its client has recently requested.
+type otherTitle struct {
+	title, top string
+	usedAt     time.Time
+	isCounted  bool
+}
+
+// hasTitle reports whether the slot needs no change for a request.
+func (v *viewerSlot) hasTitle(id *viewerIdentity) bool {
+	return id.top == "" || v.stream == id.stream && len(v.others) == 0
+}
+
+// play records that the client of p requests the title of id, or refuses that. The remaining methods need st.mu.
+func (st *viewerSlotTable) play(p *viewerSlot, id *viewerIdentity, now time.Time) error {
+	if p.hasTitle(id) {
+		return nil
+	}
+	st.followRenames()
+	i := slices.IndexFunc(p.others, func(o otherTitle) bool { return o.title == id.stream })
+	isConcurrent := now.Sub(p.overlapSince) > overlapTimeout && now.Sub(p.playedAt) < overlapTimeout
+	mayCountAlready := !p.isCounted || p.hasMoved && p.top == "" // at another edge
+	switch {
+	case p.stream == id.stream:
+	case i >= 0 && isConcurrent:
+		p.others[i].usedAt = now
+		st.countOther(&p.others[i], p.isCounted)
+		return nil
+	case i < 0 && !mayCountAlready:
+		if err := cmp.Or(st.checkKicked(id, now), st.checkStreamLimit(id)); err != nil {
+			return err
+		}
+	}
+	if len(p.others) == 0 {
+		p.overlapSince, p.playedAt = now, now
+	}
+	if p.top != "" && len(p.others) < maxOtherTitles {
+		p.others = append(p.others, otherTitle{title: p.stream, top: p.top, usedAt: p.playedAt})
+	}
+	p.top, p.playedAt = id.top, now
+	st.setTitle(p, id.stream)
+	return nil
+}
+
+// setTitle moves a slot to another stream.
+func (st *viewerSlotTable) setTitle(p *viewerSlot, title string) {
+	st.dropOthers(p, func(o otherTitle) bool { return o.title == title })
+	if p.stream == title {
+		return
+	}
+	st.setCounted(p, false)
+	st.countSlot(p.stream, -1)
+	p.stream = strings.Clone(title)
+	st.countSlot(p.stream, 1)
+	if st.roster != nil {
+		st.roster.Release(p.enrolled.ID, true)
+		p.enrolled.Stream = groupOf(countByStream, title)
+	}
+	st.claim(p)
+}
+
+func (st *viewerSlotTable) countOther(o *otherTitle, isCounted bool) {
+	if o.isCounted == isCounted {
+		return
+	}
+	o.isCounted = isCounted
+	if isCounted {
+		st.otherViewers[o.title]++
+		return
+	}
+	st.otherViewers[o.title]--
+	if st.otherViewers[o.title] == 0 {
+		delete(st.otherViewers, o.title)
+	}
+}
+
+func (st *viewerSlotTable) dropOthers(p *viewerSlot, isOver func(otherTitle) bool) {
+	p.others = slices.DeleteFunc(p.others, func(o otherTitle) bool {
+		st.countOther(&o, o.isCounted && !isOver(o))
+		return isOver(o)
+	})
+}
+
+// followRenames gives the slots their current titles, as when a folder has turned out to have a second stream.
+func (st *viewerSlotTable) followRenames() {
+	renames := st.index.Renames()
+	if renames == st.renames {
+		return
+	}
+	st.renames = renames
+	for _, p := range st.http {
+		if p.top == "" {
+			continue
+		}
+		if f := st.index.Lookup(p.top); f.Folder == p.key.stream {
+			st.dropOthers(p, func(o otherTitle) bool { return st.index.Lookup(o.top).Title != o.title })
+			st.setTitle(p, f.Title)
+		}
+	}
+}

@@ -1,0 +1,144 @@
+package admission
+
+import (
+	"fmt"
+	"maps"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// flatOrigin has the playlists of channels, of ladders such as /hls/news-abr.m3u8, and of their variants.
+func flatOrigin(path string) (text string, files []string) {
+	name := strings.TrimSuffix(path, ".m3u8")
+	if strings.HasSuffix(name, "-abr") {
+		return fmt.Sprintf("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\n%s_lo.m3u8\n"+
+			"#EXT-X-STREAM-INF:BANDWIDTH=2\n%[1]s_hi.m3u8\n", name), nil
+	}
+	files = []string{name + "-1.ts", "/ads/spot.ts", "/above" + name + "-2.mp4"}
+	return "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n" + strings.Join(files, "\n#EXTINF:2,\n") + "\n", files
+}
+
+// play requests the named playlists and their files for a viewer, and returns the first refusal.
+func (e *rosterEdge) play(viewer int, names ...string) error {
+	for _, name := range names {
+		text, files := flatOrigin(name + ".m3u8")
+		for _, path := range append([]string{name + ".m3u8"}, files...) {
+			if err := e.serve(proxytest.NewViewer("http", path, viewer)); err != nil {
+				return err
+			}
+			e.streams.Add(name+".m3u8", []byte(text))
+		}
+	}
+	return nil
+}
+
+func (c *rosterCluster) wantTitles(want map[string]int) {
+	c.t.Helper()
+	advance(sampleInterval)
+	got := map[string]int{}
+	for _, e := range c.edges {
+		for title, a := range e.Audiences() {
+			got[title] += a.Viewers
+		}
+	}
+	maps.DeleteFunc(got, func(_ string, n int) bool { return n == 0 })
+	if !maps.Equal(got, want) {
+		c.t.Errorf("the viewers are %v, want %v", got, want)
+	}
+}
+
+func wantFull(t *testing.T, err error) {
+	t.Helper()
+	if proxytest.ReasonOf(err) != proxy.Full {
+		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+func TestChannelsInOneFolderHaveTheirOwnLimits(t *testing.T) {
+	for _, n := range []int{1, 3} {
+		withRosters(t, n, false, []string{"-admission.per-stream=2"}, func(t *testing.T, c *rosterCluster) {
+			play := func(viewer int, name string) error { return c.edges[viewer%n].play(viewer, name) }
+			proxytest.Must(t, play(1, "/hls/news"))
+			proxytest.Must(t, play(2, "/hls/news"))
+			c.wantTitles(map[string]int{"/hls": 2})
+			proxytest.Must(t, play(3, "/hls/sport"))
+			advance(sampleInterval)
+			c.wantTitles(map[string]int{"/hls/news": 2, "/hls/sport": 1})
+			wantFull(t, play(4, "/hls/news"))
+			wantFull(t, play(3, "/hls/news"))
+			proxytest.Must(t, play(1, "/hls/sport"))
+			c.wantTitles(map[string]int{"/hls/news": 1, "/hls/sport": 2})
+			if n > 1 {
+				wantViewers(t, c.edges, 3)
+			}
+		})
+	}
+}
+
+func TestPlayerCountsOnceWithoutItsMultivariantPlaylist(t *testing.T) {
+	flags := []string{"-admission.per-client=1", "-admission.per-stream=1"}
+	withRosters(t, 1, false, flags, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		proxytest.Must(t, e.play(1, "/a/x-abr_lo", "/a/x-abr_hi", "/a/x-abr_lo"))
+		c.wantTitles(map[string]int{"/a/x-abr_lo": 1})
+		wantFull(t, e.play(2, "/a/x-abr", "/a/x-abr_hi"))
+		for range 60 {
+			proxytest.Must(t, e.play(1, "/a/x-abr_lo", "/a/x-abr_hi"))
+			advance(2 * time.Second)
+		}
+		c.wantTitles(map[string]int{"/a": 1})
+	})
+}
+
+func TestOneAddressPlaysSeveralChannels(t *testing.T) {
+	withRosters(t, 1, false, []string{"-admission.per-stream=1"}, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		keepPlaying := func(names ...string) {
+			for range 10 {
+				proxytest.Must(t, e.play(1, names...))
+				advance(2 * time.Second)
+			}
+		}
+		keepPlaying("/hls/a", "/hls/b", "/hls/c")
+		c.wantTitles(map[string]int{"/hls/a": 1, "/hls/b": 1, "/hls/c": 1})
+		for _, name := range []string{"/hls/a", "/hls/b", "/hls/c"} {
+			wantFull(t, e.play(2, name))
+			if e.CountViewers(name) != 1 || e.CountViewers("/hls") != 1 {
+				t.Errorf("%s or its folder has no viewer", name)
+			}
+		}
+		keepPlaying("/hls/b")
+		c.wantTitles(map[string]int{"/hls/b": 1})
+		proxytest.Must(t, e.play(2, "/hls/a"))
+	})
+}
+
+func TestFilesInOtherFoldersTakeNoSlot(t *testing.T) {
+	withRosters(t, 1, false, []string{"-admission.viewers=2"}, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		for range 2 {
+			proxytest.Must(t, e.play(1, "/a/index"))
+			proxytest.Must(t, e.play(2, "/b/index"))
+		}
+		c.wantTitles(map[string]int{"/a": 1, "/b": 1})
+		wantFull(t, e.serve(proxytest.NewViewer("http", "/ads/spot.ts", 3)))
+		wantFull(t, e.serve(proxytest.NewViewer("http", "/above/b/index-2.mp4", 1)))
+	})
+}
+
+func TestBlockOfAFolderCoversItsChannels(t *testing.T) {
+	for _, name := range []string{"/hls", "/hls/b"} {
+		withRosters(t, 1, false, nil, func(t *testing.T, c *rosterCluster) {
+			e, v := c.edges[0], proxytest.NewViewer("http", "/", 1)
+			proxytest.Must(t, e.play(1, "/hls/a", "/hls/b"))
+			e.AddBlocks([]Block{{Client: v.Addr.Addr(), Stream: name, Until: time.Now().Add(time.Hour)}})
+			if err := e.play(1, "/hls/b"); proxytest.ReasonOf(err) != proxy.Banned {
+				t.Errorf("%s: got %v", name, err)
+			}
+		})
+	}
+}
