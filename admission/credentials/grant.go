@@ -99,7 +99,7 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 	isStream := v.Route.Stream == g.stream || v.Ladder != nil && slices.Contains(v.Ladder.Ladders, g.stream)
 	isFile := isStream
 	if v.Protocol == "http" {
-		isFile = pathrule.IsUnder(v.Path, g.stream)
+		isFile = opensFile(g.stream, v.Path)
 	}
 	a.file, a.stream = a.file && isFile, a.stream && isStream
 	if !a.file && !a.stream {

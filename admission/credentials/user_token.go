@@ -13,6 +13,8 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/manifest"
+	"weir/proxy/pathrule"
 	"weir/proxy/playlist"
 )
 
@@ -82,6 +84,9 @@ func (u *userStore) token(ctx context.Context, text string, from netip.Addr) (*G
 	g := *entry.grant
 	g.stream, g.password = string(stream), password
 	g.Token, g.Path = text, cmp.Or(g.stream, "/")
+	if playlist.Of(g.stream).IsManifest() {
+		g.Path = path.Dir(g.stream)
+	}
 	return &g, nil
 }
 
@@ -140,5 +145,20 @@ func redirectedStream(v *proxy.Viewer) string {
 		slices.Contains(folderManifests, strings.TrimSuffix(path.Base(v.Path), path.Ext(v.Path))):
 		return path.Dir(v.Path)
 	}
-	return ""
+	return v.Path
+}
+
+// opensFile reports whether the token for a stream covers an origin's file. That for NAME.m3u8 covers NAME-12.ts and its
+// key, as nginx-rtmp and SRS name them.
+func opensFile(stream, file string) bool {
+	if !playlist.Of(stream).IsManifest() {
+		return pathrule.IsUnder(file, stream)
+	}
+	number, isNamed := strings.CutPrefix(manifest.TrimExt(file), manifest.TrimExt(stream)+"-")
+	return isNamed && strings.Trim(number, "0123456789") == "" && playlist.Of(file).IsStreamResource()
+}
+
+// NeedsNumberedSegments reports whether RedirectToken opens only the segments that are named after the manifest of v.
+func (g *Grant) NeedsNumberedSegments(v *proxy.Viewer) bool {
+	return g.issueToken != nil && playlist.Of(redirectedStream(v)).IsManifest()
 }

@@ -93,6 +93,7 @@ func TestRedirectTokenOpensOneStream(t *testing.T) {
 	f(live("/a", ".m3u8"), requests{live("/a", "/1.m4s"), member}, others)
 	f(file("/a/master.m3u8"), requests{file("/a/720/index.m3u8"), file("/a/720/1.ts")}, others)
 	f(file("/films/a.mp4"), nil, requests{file("/films/b.mp4")})
-	f(file("/hls/a.m3u8"), nil, nil)
+	f(file("/hls/a.m3u8"), requests{file("/hls/a-12.ts"), file("/hls/a-12.key")},
+		requests{file("/hls/b-12.ts"), file("/hls/a-2.m3u8"), file("/hls/a-2-12.ts"), live("/hls/a-2", ".flv")})
 	f(file("/index.m3u8"), nil, nil)
 }
