@@ -63,10 +63,7 @@ func (l *Tracker) ManifestOf(name string) *media.PlaylistSummary {
 }
 
 // EndsInNumber reports whether name ends in a digit, ignoring its extension.
-func EndsInNumber(name string) bool {
-	stem := strings.TrimSuffix(name, path.Ext(name))
-	return stem != "" && '0' <= stem[len(stem)-1] && stem[len(stem)-1] <= '9'
-}
+func EndsInNumber(name string) bool { return trimNumber(name) != manifest.TrimExt(name) }
 
 // IsNextSegment reports whether name follows the last segment that a live playlist lists, and so does not exist yet.
 func (l *Tracker) IsNextSegment(name string) bool {
