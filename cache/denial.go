@@ -145,9 +145,7 @@ func (v *viewerRequest) probe(status int, sent []string, res *http.Response) pro
 
 func (v *viewerRequest) awaitProbe(done <-chan struct{}) {
 	v.hasAwaitedProbe = true
-	select {
-	case <-done:
-	case <-v.req.Context().Done():
+	if !proxy.Wait(v.req.Context(), done) {
 		panic(http.ErrAbortHandler)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
 	"weir/splitter/flow"
 )
 
@@ -64,10 +65,7 @@ func (v *ChainViewer[P]) serveFromWorkers(ctx context.Context, p P) (last P, err
 	leave := v.Group.Join(r)
 	defer leave()
 	r.Flush(nil) // catch up on what arrived before Join
-	select {
-	case <-r.detached:
-	case <-ctx.Done():
-	}
+	proxy.Wait(ctx, r.detached)
 	r.mu.Lock()
 	r.isDetached = true // a worker may still call Flush
 	last, err = r.last, r.err

@@ -152,10 +152,7 @@ func (p *inputPull) follow(ctx context.Context, f *live.Feed) {
 			p.feed.Store(nil)
 		}
 		p.wake()
-		select {
-		case <-changed:
-		case <-ctx.Done():
-		}
+		proxy.Wait(ctx, changed)
 	}
 }
 

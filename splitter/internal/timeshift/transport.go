@@ -77,10 +77,7 @@ func (a *Archive) recordTransport(ctx context.Context, f *live.Feed) {
 	defer close(queue)
 	wg.Go(func() {
 		defer proxy.Recover(f.Log, proxy.ScopePackager, nil)
-		select {
-		case <-a.locked: // only then is all that the old process of an upgrade has recorded in the past
-		case <-ctx.Done():
-		}
+		proxy.Wait(ctx, a.locked) // only then is all that the old process of an upgrade has recorded in the past
 		r := a.Record(f.Path)
 		defer r.Close()
 		for s := range queue {

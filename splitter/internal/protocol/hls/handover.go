@@ -262,9 +262,7 @@ func (o *feedOutput) awaitTransfers(ctx context.Context) bool {
 		pending := slices.Collect(maps.Values(o.transfers))
 		o.mu.Unlock()
 		for _, done := range pending {
-			select {
-			case <-done:
-			case <-ctx.Done():
+			if !proxy.Wait(ctx, done) {
 				return false
 			}
 		}
@@ -404,10 +402,7 @@ func (o *feedOutput) acceptOffer(ctx context.Context, edge string) {
 	o.offeredBy, o.offeredAt = edge, time.Now()
 	done := o.requestWindow(edge)
 	o.mu.Unlock()
-	select {
-	case <-done:
-	case <-ctx.Done():
-	}
+	proxy.Wait(ctx, done)
 }
 
 var _ live.TransferableOutput = (*feedOutput)(nil)

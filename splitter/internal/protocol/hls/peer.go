@@ -117,12 +117,10 @@ func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query u
 		}
 	}
 	p := pp.request(name, desc.Encode(), outcome.TraceOf(ctx))
-	select {
-	case <-p.done:
-		return p.res, p.err
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, p.done) {
 		return nil, hls.ErrTimeout
 	}
+	return p.res, p.err
 }
 
 // request returns the pending or cached response for a file, and starts a fetch if there is none.

@@ -6,6 +6,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"weir/proxy"
 )
 
 // A span is the segment of the main playlist that is playing.
@@ -49,9 +51,7 @@ func (p *playhead) await(ctx context.Context, isDue func(*span) bool) (span, err
 		if !s.date.IsZero() && isDue(&s) {
 			return s, nil
 		}
-		select {
-		case <-changed:
-		case <-ctx.Done():
+		if !proxy.Wait(ctx, changed) {
 			return s, ctx.Err()
 		}
 	}

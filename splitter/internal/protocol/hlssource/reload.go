@@ -63,10 +63,7 @@ func (l *playlistFollower) release(s *downloadedSegment) {
 	if s.id != (live.SegmentID{}) {
 		l.client.History.Add(l.historyKey(s), s.id)
 	}
-	select {
-	case l.recycled <- s.data:
-	default:
-	}
+	proxy.TrySend(l.recycled, s.data)
 	l.budget.Release(s.size)
 	s.data, s.size, s.id = nil, 0, live.SegmentID{} // so that a second release does nothing
 }

@@ -19,6 +19,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/vod/playout"
 )
@@ -197,13 +198,11 @@ func (r *Recording) notify() {
 
 // wait blocks until the recording changes. It returns false if ctx ends first.
 func (r *Reader) wait(ctx context.Context, changed <-chan struct{}) bool {
-	select {
-	case <-changed:
-		return true
-	case <-ctx.Done():
+	if !proxy.Wait(ctx, changed) {
 		r.stopWaiting()
 		return false
 	}
+	return true
 }
 
 // stopWaiting records that the reader is no longer blocked.
