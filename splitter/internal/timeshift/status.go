@@ -45,7 +45,6 @@ type StreamStatus struct {
 	IsRecording bool
 	IsFailing   bool // the recording has not yet recovered from LastError
 	LastError   string
-	LastErrorAt time.Time
 }
 
 // A failure is the latest loss of a recording.
@@ -74,7 +73,7 @@ func (a *Archive) Status() (status Status) {
 		a.update(func() {
 			files, t.Bytes, t.IsRecording = s.snapshot(), s.bytes(), s.appenders > 0
 			t.Kept = min(t.Window, time.Since(s.evictedTo))
-			t.IsFailing, t.LastError, t.LastErrorAt = s.failure.isOngoing, errorText(s.failure.err), s.failure.at
+			t.IsFailing, t.LastError = s.failure.isOngoing, errorText(s.failure.err)
 		})
 		t.Stored = unionOf(files)
 		t.Ranges = t.Stored
