@@ -73,7 +73,7 @@ func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if !ok || g == nil || g.Token == "" {
 		return ""
 	}
-	if m.cookie != "" && fitsCookie(m.cookie, g.Token) {
+	if m.cookie != "" && fitsCookie(m.cookie, g.Token) && !g.IsForManifest() {
 		return ""
 	}
 	if !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
@@ -98,8 +98,9 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 		r.Header.Del(name)
 	}
 	c := &playlistTokenInjector{
-		ResponseWriter: rw, name: m.tokenParam, token: token,
-		head: r.Method == http.MethodHead, isMPD: isMPD(r.URL.Path),
+		ResponseWriter: rw, name: m.tokenParam, token: token, path: r.URL.Path,
+		grant: proxy.ViewerFrom(r.Context()).Grant.(*credentials.Grant),
+		head:  r.Method == http.MethodHead, isMPD: isMPD(r.URL.Path),
 	}
 	m.serve(c, r)
 	c.finish()
@@ -110,6 +111,8 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 type playlistTokenInjector struct {
 	http.ResponseWriter
 	name, token string
+	path        string
+	grant       *credentials.Grant
 	head, isMPD bool
 
 	wroteHeader, buffering bool
@@ -188,7 +191,7 @@ func (i *playlistTokenInjector) spill() error {
 	if n == 0 {
 		return bufio.ErrTooLong // the response is aborted
 	}
-	_, err := i.ResponseWriter.Write(addTokenToHLS(i.buf[:n], i.name, i.token))
+	_, err := i.ResponseWriter.Write(i.rewrite(i.buf[:n]))
 	i.buf, i.hasSpilled = slices.Delete(i.buf, 0, n), true
 	return err
 }
@@ -201,17 +204,29 @@ func (i *playlistTokenInjector) FlushError() error {
 	return http.NewResponseController(i.ResponseWriter).Flush()
 }
 
+func (i *playlistTokenInjector) rewrite(text []byte) []byte {
+	switch {
+	case i.isMPD:
+		return addTokenToMPD(text, i.name, i.grant.TokenForMPD(i.path, text))
+	case !i.grant.IsForManifest():
+		return addTokenToHLS(text, i.name, i.token)
+	}
+	return manifesturi.ReplaceInHLS(text, func(uri string) string {
+		return withToken(uri, i.name, i.grant.TokenFor(i.path, uri))
+	})
+}
+
 func (i *playlistTokenInjector) finish() {
 	if !i.buffering || i.head {
 		return
 	}
-	rewrite, limit := addTokenToHLS, maxHLSBuffer
+	limit := maxHLSBuffer
 	if i.isMPD {
-		rewrite, limit = addTokenToMPD, maxMPDBuffer
+		limit = maxMPDBuffer
 	}
 	text := i.buf
 	if decoded, ok := manifest.DecodeUpTo(text, i.Header().Get("Content-Encoding"), i.bufferLimit(limit)); ok {
-		text = rewrite(decoded, i.name, i.token)
+		text = i.rewrite(decoded)
 		i.Header().Del("Content-Encoding")
 	}
 	if !i.hasSpilled {

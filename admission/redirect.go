@@ -15,7 +15,6 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/roster"
 )
@@ -121,7 +120,7 @@ func (g *Gate) playsAt(k httpSlotKey) string {
 // redirectHTTP returns the redirect for an HTTP viewer without a slot, or nil if it stays at this edge. Unless
 // mayBeNew is set, it only repeats an earlier redirect.
 func (g *Gate) redirectHTTP(ctx context.Context, v *proxy.Viewer, mayBeNew bool) error {
-	if v.Protocol != "http" || !canRedirect(v) || g.mayLoseSegments(v) {
+	if v.Protocol != "http" || !canRedirect(v) {
 		return nil
 	}
 	id := g.identify(v)
@@ -138,18 +137,6 @@ func (g *Gate) redirectHTTP(ctx context.Context, v *proxy.Viewer, mayBeNew bool)
 		g.redirects.recent.Add(id.key.rosterID(), sentRedirect{edge, time.Now()})
 	}
 	return redirect
-}
-
-// mayLoseSegments reports whether the token of a redirect may not open the segments of a manifest. If that is unknown,
-// a redirect is still better than the refusal of a full edge.
-func (g *Gate) mayLoseSegments(v *proxy.Viewer) bool {
-	if grant, ok := v.Grant.(*credentials.Grant); !ok || !grant.NeedsNumberedSegments(v) {
-		return false
-	}
-	if f := g.streams.Lookup(v.Path); f.Target == 0 && f.Rate == 0 {
-		return g.isClosed()
-	}
-	return g.streams.Lookup(manifest.TrimExt(v.Path)+"-0.ts").Manifest != v.Path
 }
 
 // redirectRTSP returns the redirect for a DESCRIBE, or nil. Players follow no redirect of the SETUP that takes their

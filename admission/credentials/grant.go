@@ -29,9 +29,9 @@ type Grant struct {
 	TokenID      string               // names a signed-URL token or a JWT in revocations; empty for other credentials
 	Path         string               // path of the token cookie; empty for no cookie
 	userToken    string               // stands in for the password; set only for the channel list
-	issueToken   func(string) string  // returns a stream token; set only if a user may be redirected
+	issueToken   func(string) string  // returns a stream token; set only if a user may need one
 	password     string               // from a user token; must not be logged
-	stream       string               // the only stream that a stream token covers; empty for other credentials
+	stream       string               // the scope of a stream token; empty for other credentials
 }
 
 var (
@@ -93,13 +93,13 @@ func (g *Grant) Authorize(v *proxy.Viewer, now time.Time) error {
 // neither.
 func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
 	a, err := g.accessWithLadder(v, now)
-	if err != nil || g.stream == "" || v.Path == g.stream {
+	if err != nil || g.stream == "" || g.hasInScope(v.Path) {
 		return a, err
 	}
-	isStream := v.Route.Stream == g.stream || v.Ladder != nil && slices.Contains(v.Ladder.Ladders, g.stream)
+	isStream := g.hasInScope(v.Route.Stream) || v.Ladder != nil && slices.ContainsFunc(v.Ladder.Ladders, g.hasInScope)
 	isFile := isStream
 	if v.Protocol == "http" {
-		isFile = opensFile(g.stream, v.Path)
+		isFile = g.opensFile(v.Path)
 	}
 	a.file, a.stream = a.file && isFile, a.stream && isStream
 	if !a.file && !a.stream {

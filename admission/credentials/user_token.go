@@ -9,13 +9,9 @@ import (
 	"crypto/sha256"
 	"net/netip"
 	"path"
-	"slices"
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/pathrule"
-	"weir/proxy/playlist"
 )
 
 // A user token stands in for a user's password in the URLs of a channel list or a redirect. It is the user name, and
@@ -23,7 +19,7 @@ import (
 // the same users file, and ends when the password changes. A MAC would not do: the users file alone would suffice to
 // forge it. That is already true of Digest, whose users have an empty password in their tokens.
 //
-// The token of a redirect is a stream token: it ends in the path of one stream, which the encryption authenticates.
+// The token of a redirect is a stream token: it ends in the scope of one stream, which the encryption authenticates.
 
 const userTokenPrefix = "user~"
 
@@ -84,8 +80,9 @@ func (u *userStore) token(ctx context.Context, text string, from netip.Addr) (*G
 	g := *entry.grant
 	g.stream, g.password = string(stream), password
 	g.Token, g.Path = text, cmp.Or(g.stream, "/")
-	if playlist.Of(g.stream).IsManifest() {
-		g.Path = path.Dir(g.stream)
+	if first, _, _ := strings.Cut(g.stream, "\n"); g.IsForManifest() {
+		g.Path = path.Dir(first)
+		g.issueToken = func(scope string) string { return u.issueToken(string(name), password, scope) }
 	}
 	return &g, nil
 }
@@ -113,52 +110,4 @@ func (c *Authenticator) withUserToken(g Grant, v *proxy.Viewer, password string)
 		g.userToken = g.issueToken("")
 	}
 	return &g
-}
-
-// RedirectToken returns the token with which v plays at another edge, or "". That of a user opens only the requested
-// stream, which is known once a mode has taken the request.
-func (g *Grant) RedirectToken(v *proxy.Viewer) string {
-	if g.issueToken == nil {
-		return g.Token
-	}
-	stream := redirectedStream(v)
-	if stream == "" || stream == "/" {
-		return ""
-	}
-	return g.issueToken(stream)
-}
-
-// folderManifests are the names of manifests whose folder names the stream. Any other manifest may share its folder
-// with other streams, as at nginx-rtmp and SRS.
-var folderManifests = []string{"index", "main", "manifest", "master", "playlist"}
-
-// redirectedStream returns the path that v needs in order to play at another edge, or "" if that is unknown.
-func redirectedStream(v *proxy.Viewer) string {
-	switch {
-	case v.Route.Kind == proxy.RouteChannelList, v.Route.Kind == proxy.RouteFolderList:
-		return ""
-	case v.Route.Exists && v.Route.Kind != proxy.RouteVOD:
-		return v.Route.Stream
-	case v.Protocol != "http" || !playlist.Of(v.Path).IsManifest():
-		return v.Path
-	case strings.HasPrefix(v.Route.Suffix, "/"),
-		slices.Contains(folderManifests, strings.TrimSuffix(path.Base(v.Path), path.Ext(v.Path))):
-		return path.Dir(v.Path)
-	}
-	return v.Path
-}
-
-// opensFile reports whether the token for a stream covers an origin's file. That for NAME.m3u8 covers NAME-12.ts and its
-// key, as nginx-rtmp and SRS name them.
-func opensFile(stream, file string) bool {
-	if !playlist.Of(stream).IsManifest() {
-		return pathrule.IsUnder(file, stream)
-	}
-	number, isNamed := strings.CutPrefix(manifest.TrimExt(file), manifest.TrimExt(stream)+"-")
-	return isNamed && strings.Trim(number, "0123456789") == "" && playlist.Of(file).IsStreamResource()
-}
-
-// NeedsNumberedSegments reports whether RedirectToken opens only the segments that are named after the manifest of v.
-func (g *Grant) NeedsNumberedSegments(v *proxy.Viewer) bool {
-	return g.issueToken != nil && playlist.Of(redirectedStream(v)).IsManifest()
 }

@@ -93,7 +93,24 @@ func TestRedirectTokenOpensOneStream(t *testing.T) {
 	f(live("/a", ".m3u8"), requests{live("/a", "/1.m4s"), member}, others)
 	f(file("/a/master.m3u8"), requests{file("/a/720/index.m3u8"), file("/a/720/1.ts")}, others)
 	f(file("/films/a.mp4"), nil, requests{file("/films/b.mp4")})
-	f(file("/hls/a.m3u8"), requests{file("/hls/a-12.ts"), file("/hls/a-12.key")},
+	f(file("/hls/a.m3u8"), requests{file("/hls/a-12.ts")},
 		requests{file("/hls/b-12.ts"), file("/hls/a-2.m3u8"), file("/hls/a-2-12.ts"), live("/hls/a-2", ".flv")})
-	f(file("/index.m3u8"), nil, nil)
+	f(file("/hls/main.m3u8"), nil, requests{file("/hls/b.m3u8")})
+	f(file("/index.m3u8"), nil, others)
+
+	v := file("/hls/a.m3u8")
+	v.Query = "token=" + p.users.issueToken("ann", "pw", redirectScope(&v))
+	proxytest.Must(t, p.Check(t.Context(), &v, signedAt))
+	const mpd = `<MPD><Period><BaseURL>../d/</BaseURL><SegmentTemplate media="$RepresentationID$-$Number%03d$.m4s"/>
+		<AdaptationSet><Representation id="v1"/></AdaptationSet></Period></MPD>`
+	g := v.Grant.(*Grant)
+	for token, paths := range map[string][2]string{
+		g.TokenFor(v.Path, "v0.m3u8?a=b"):  {"/hls/v0.m3u8", "/hls/v1.m3u8"},
+		g.TokenFor(v.Path, "../cam10.ts"):  {"/cam10.ts", "/cam20.ts"},
+		g.TokenForMPD(v.Path, []byte(mpd)): {"/d/v1-007.m4s", "/d/v2-007.m4s"},
+	} {
+		if !opens(token, file(paths[0])) || opens(token, file(paths[1])) {
+			t.Errorf("a listed file's token must open only the first of %q", paths)
+		}
+	}
 }

@@ -116,7 +116,7 @@ func (f folder) hasSeveralStreams() bool { return f.unnamed == 0 && max(f.playli
 // add counts a manifest n times.
 func (f *folder) add(name string, n int32) {
 	switch {
-	case isUnnamed(name):
+	case IsUnnamed(name):
 		f.unnamed += n
 	case playlist.Of(name) == playlist.MPD:
 		f.mpds += n
@@ -125,8 +125,8 @@ func (f *folder) add(name string, n int32) {
 	}
 }
 
-// isUnnamed reports whether a manifest leaves the name of its stream to its folder.
-func isUnnamed(name string) bool {
+// IsUnnamed reports whether a manifest leaves the name of its stream to its folder.
+func IsUnnamed(name string) bool {
 	return slices.Contains([]string{"index", "master", "manifest", "playlist"}, TrimExt(path.Base(name)))
 }
 

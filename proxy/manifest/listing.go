@@ -73,7 +73,7 @@ func (l *listing) read(text []byte) bool {
 }
 
 func (l *listing) readVariants(all []playlist.Variant) {
-	if len(all) > 0 && isUnnamed(l.path) { // otherwise it may be the ID of one of the folder's streams
+	if len(all) > 0 && IsUnnamed(l.path) { // otherwise it may be the ID of one of the folder's streams
 		id := sessionIn(l.resolve(all[0].URI))
 		lacksID := func(v playlist.Variant) bool { return !strings.Contains(v.URI, id) }
 		if !strings.Contains(l.path, id) && !slices.ContainsFunc(all, lacksID) {
