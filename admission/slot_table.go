@@ -47,9 +47,10 @@ type viewerSlotTable struct {
 	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
 	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 
-	otherViewers map[string]int             // by title; see otherTitle
-	renames      uint64                     // the last result of index.Renames
-	lastPlayed   map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
+	folderViewers map[string]int             // by httpSlotKey.stream
+	otherViewers  map[string]int             // by title; see otherTitle
+	renames       uint64                     // the last result of index.Renames
+	lastPlayed    map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
 }
 
 // A streamUsage is the viewer count and bitrate of one stream.
@@ -64,7 +65,8 @@ func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
 		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
 		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {},
-		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
+		folderViewers: map[string]int{},
+		index:         manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
@@ -213,6 +215,9 @@ func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
 	for _, path := range id.streams() {
 		viewers += st.clusterCount(countByStream, path)
 	}
+	if id.playlist && id.top == "" { // a new multivariant playlist may join the titles of its folder
+		viewers = max(viewers, st.folderViewers[id.stream])
+	}
 	if isAtLimit(viewers, int(st.o.Classes.share(id.class, int64(st.o.PerStream)))) {
 		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
 	}
@@ -325,12 +330,18 @@ func (st *viewerSlotTable) setCounted(p *viewerSlot, isCounted bool) {
 	if p.isPublisher() {
 		st.publishers += n
 	}
-	st.subjects[p.subject] += n
-	if p.subject == "" || st.subjects[p.subject] == 0 {
-		delete(st.subjects, p.subject)
-	}
+	addCount(st.subjects, p.subject, n)
+	addCount(st.folderViewers, p.key.stream, n)
 	st.onChange()
 	st.notify()
+}
+
+// addCount adds n to the count of a name. It keeps no empty name and no zero.
+func addCount(counts map[string]int, name string, n int) {
+	counts[name] += n
+	if name == "" || counts[name] == 0 {
+		delete(counts, name)
+	}
 }
 
 // notify signals the usage publisher that counts have changed. It never blocks.

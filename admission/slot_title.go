@@ -39,16 +39,16 @@ func (st *viewerSlotTable) play(p *viewerSlot, id *viewerIdentity, now time.Time
 	i := slices.IndexFunc(p.others, func(o otherTitle) bool { return o.title == id.stream })
 	isConcurrent := now.Sub(p.overlapSince) > overlapTimeout && now.Sub(p.playedAt) < overlapTimeout
 	mayCountAlready := !p.isCounted || p.hasMoved && p.top == "" // at another edge
-	switch {
-	case p.stream == id.stream:
-	case i >= 0 && isConcurrent:
-		p.others[i].usedAt = now
-		st.countOther(&p.others[i], p.isCounted)
-		return nil
-	case i < 0 && !mayCountAlready:
+	isCounted := p.stream == id.stream || i >= 0 && p.others[i].isCounted
+	if !isCounted && !mayCountAlready {
 		if err := cmp.Or(st.checkKicked(id, now), st.checkStreamLimit(id)); err != nil {
 			return err
 		}
+	}
+	if i >= 0 && isConcurrent {
+		p.others[i].usedAt = now
+		st.countOther(&p.others[i], p.isCounted)
+		return nil
 	}
 	if len(p.others) == 0 {
 		p.overlapSince, p.playedAt = now, now
@@ -79,18 +79,13 @@ func (st *viewerSlotTable) setTitle(p *viewerSlot, title string) {
 }
 
 func (st *viewerSlotTable) countOther(o *otherTitle, isCounted bool) {
-	if o.isCounted == isCounted {
-		return
+	switch {
+	case isCounted && !o.isCounted:
+		addCount(st.otherViewers, o.title, 1)
+	case !isCounted && o.isCounted:
+		addCount(st.otherViewers, o.title, -1)
 	}
 	o.isCounted = isCounted
-	if isCounted {
-		st.otherViewers[o.title]++
-		return
-	}
-	st.otherViewers[o.title]--
-	if st.otherViewers[o.title] == 0 {
-		delete(st.otherViewers, o.title)
-	}
 }
 
 func (st *viewerSlotTable) dropOthers(p *viewerSlot, isOver func(otherTitle) bool) {

@@ -85,6 +85,7 @@ func TestPlayerCountsOnceWithoutItsMultivariantPlaylist(t *testing.T) {
 		e := c.edges[0]
 		proxytest.Must(t, e.play(1, "/a/x-abr_lo", "/a/x-abr_hi", "/a/x-abr_lo"))
 		c.wantTitles(map[string]int{"/a/x-abr_lo": 1})
+		wantFull(t, e.play(2, "/a/master"))
 		wantFull(t, e.play(2, "/a/x-abr", "/a/x-abr_hi"))
 		for range 60 {
 			proxytest.Must(t, e.play(1, "/a/x-abr_lo", "/a/x-abr_hi"))
@@ -141,4 +142,13 @@ func TestBlockOfAFolderCoversItsChannels(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestViewerCannotReturnToAFullChannel(t *testing.T) {
+	withRosters(t, 1, false, []string{"-admission.per-stream=1"}, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		proxytest.Must(t, e.play(1, "/hls/a", "/hls/b"))
+		proxytest.Must(t, e.play(2, "/hls/a"))
+		wantFull(t, e.play(1, "/hls/a"))
+	})
 }
