@@ -17,6 +17,7 @@ import (
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/cluster"
+	"weir/proxy/manifest"
 	"weir/proxy/renumber"
 	"weir/proxy/roster"
 )
@@ -46,7 +47,8 @@ type upgradeHandoffState struct {
 	Roster       roster.Snapshot `json:",omitzero"`
 	SharedDrains drainSet
 	Playlists    renumber.Snapshot
-	Edges        edgeSet // see unseenEdges
+	Edges        edgeSet         // see unseenEdges
+	Links        []manifest.Link // in a cluster, Roster has them
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -66,6 +68,8 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 	if n.shared != nil {
 		s.Shared, s.Roster = n.shared.Entries(), n.roster.Snapshot()
 		s.Edges = n.unseen.export(n.Peers.Nodes())
+	} else {
+		s.Links = n.proxied.Links()
 	}
 	return s
 }
@@ -93,6 +97,10 @@ func (n *Node) restoreState() error {
 	n.reloader.origins.RestoreDrains(n.handed.OriginDrains)
 	n.reloader.origins.UpdateSharedDrains(n.handed.SharedDrains)
 	n.reloader.origins.PlaylistOffsets().Restore(n.handed.Playlists)
+	for _, link := range n.handed.Links {
+		n.proxied.AddLink(link)
+	}
+	n.handed.Links = nil
 	if n.roster != nil {
 		n.roster.Restore(n.handed.Roster)
 		n.handed.Roster = roster.Snapshot{} // frees its memory
