@@ -17,9 +17,9 @@ import (
 // it through the header.
 type cachingDecision struct {
 	isGranted bool // the origin has served it for a cookie or another request header
+	isError   bool // the front chooses a missing lifetime
 
-	isLive  bool          // it is a live manifest
-	isError bool          // or an error in its place
+	isLive  bool          // it is a live manifest, or an error in its place
 	liveTTL time.Duration // 0 if it is not cached
 
 	isKeptByRule bool // a rule has set its lifetime, here or downstream
@@ -76,6 +76,7 @@ func (m *objectMetadata) outlivesPlainReload(query string) bool {
 
 // decisionOnUncached returns the decision on a proxied response. A 304 counts, since it renews the lifetime of a copy.
 func (v *viewerRequest) decisionOnUncached(res *http.Response) (d cachingDecision) {
+	d.isError = res.StatusCode >= http.StatusBadRequest
 	isSuccess := res.StatusCode < http.StatusMultipleChoices || res.StatusCode == http.StatusNotModified
 	if !isSuccess || v.req.Method != http.MethodGet && v.req.Method != http.MethodHead {
 		return d

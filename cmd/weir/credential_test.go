@@ -46,7 +46,7 @@ func TestProgramsShareMediaAmongAcceptedViewers(t *testing.T) {
 		for i, edge := range []program{a, b, a, b} {
 			film := fmt.Sprintf("%s/paid/%d.mp4", edge.http, n)
 			stranger, member := getWithCookie(t, film, "id=bad"), getWithCookie(t, film, fmt.Sprint("id=good", i))
-			if stranger != "403 no-store" || member != "200" {
+			if stranger != "403 no-store" || member != "200 private" {
 				t.Errorf("a stranger gets %s, and a member %s", stranger, member)
 			}
 		}
