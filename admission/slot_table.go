@@ -162,7 +162,7 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	for _, k.stream = range [...]string{f.Folder, f.Referrer.Folder} {
+	for _, k.stream = range [...]string{f.Referrer.Folder, f.Folder} { // a slot from before the manifest must expire
 		if st.http[k] != nil || st.isInRoster(k) {
 			return k.stream
 		}
