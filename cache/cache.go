@@ -133,7 +133,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	c.live = live.NewTracker(c.streams, max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
-	c.sharing, c.verdicts, c.offload = sharing.NewMemory(), verdict.NewTable(), offload.NewMonitor(c.streams)
+	c.sharing, c.verdicts, c.offload = sharing.NewMemory(c.streams), verdict.NewTable(), offload.NewMonitor(c.streams)
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
 	c.folders, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
 	c.prefetch = prefetch.New(c.live, &c.keys)

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"net/http"
 	"net/netip"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -71,6 +72,15 @@ func Folders(name string) iter.Seq[string] {
 	}
 }
 
+// foldersOf returns the Folders of a file, or those of its manifest if that is not above it.
+func (m *Memory) foldersOf(name string) iter.Seq[string] {
+	f := m.streams.Lookup(name)
+	if dir, _ := path.Split(f.Manifest); !f.IsShared && !strings.HasPrefix(name, dir) {
+		name = f.Manifest
+	}
+	return Folders(name)
+}
+
 func folderName(k keys.Key, name string) string {
 	return k.Host() + name[:strings.LastIndexByte(name, '/')+1]
 }
@@ -93,7 +103,7 @@ func (m *Memory) LearnForManifests(r *Request, res *http.Response, isListed func
 	isDenied := DenialOf(r.Class, res.StatusCode, res.Header) == Denied && isListed()
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for dir := range Folders(r.Path) {
+	for dir := range m.foldersOf(r.Path) {
 		f, isWatched := m.folders.Get(r.Key.Host() + dir)
 		switch {
 		case !isWatched:
@@ -149,7 +159,7 @@ func (m *Memory) HasSessions(k keys.Key, name string) bool {
 	if m.folders.Len() == 0 {
 		return false
 	}
-	for dir := range Folders(name) {
+	for dir := range m.foldersOf(name) {
 		if f, _ := m.folders.Get(k.Host() + dir); time.Now().Before(f.sessionsUntil) {
 			return true
 		}

@@ -17,6 +17,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy/hashlru"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
@@ -91,6 +92,8 @@ type refusal struct {
 
 // A Memory holds what responses have shown about the origin's checks. It is safe for concurrent use.
 type Memory struct {
+	streams *manifest.Index
+
 	mu         sync.Mutex // serializes the changes of groups
 	groups     *hashlru.Map[string, group]
 	required   *hashlru.Map[string, requiredHeaders]
@@ -105,9 +108,10 @@ type Memory struct {
 }
 
 // NewMemory returns an empty Memory.
-func NewMemory() *Memory {
+func NewMemory(streams *manifest.Index) *Memory {
 	return &Memory{
-		groups: hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
+		streams: streams,
+		groups:  hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
 		probedAt: hashlru.New[string, time.Time](maxFiles), manifests: hashlru.New[string, manifestRecord](maxFiles),
 		folders:     hashlru.New[string, folder](maxGroups),

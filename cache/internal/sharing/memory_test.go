@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/cache/keys"
+	"weir/proxy/manifest"
 	"weir/proxy/search"
 )
 
@@ -24,7 +25,7 @@ var forbidden, ok = &http.Response{StatusCode: http.StatusForbidden}, &http.Resp
 
 func TestRequiredHeaderNamesAreBounded(t *testing.T) {
 	for size, want := range map[int]int{maxRequiredBytes: 1, maxRequiredBytes + 1: 0} {
-		m, name := NewMemory(), "Token"+strings.Repeat("x", size-len("Token"))
+		m, name := NewMemory(manifest.NewIndex()), "Token"+strings.Repeat("x", size-len("Token"))
 		m.Learn(m.Repeat(browse(m, name, "1"), forbidden, nil), ok)
 		if got := browse(m, name, "1").AddedHeaders(); got != want {
 			t.Errorf("a name of %d bytes: %d names are remembered, want %d", size, got, want)
@@ -35,7 +36,7 @@ func TestRequiredHeaderNamesAreBounded(t *testing.T) {
 // However few attempts are left, the last repeat has all headers, and one attempt remains for the viewer's own request.
 func TestRepeatsFitTheBudget(t *testing.T) {
 	for spent, wantRepeats := range []int{4, 4, 4, 3, 2, 1} {
-		m, attempts, repeats := NewMemory(), new(search.Attempts), 0
+		m, attempts, repeats := NewMemory(manifest.NewIndex()), new(search.Attempts), 0
 		for range spent {
 			attempts.Spend()
 		}
@@ -54,7 +55,7 @@ func TestRepeatsFitTheBudget(t *testing.T) {
 // When another fill ends the doubt about a 404, a search is worth its attempts only with the headers that it has found.
 func TestNoSearchWithoutRequiredHeader(t *testing.T) {
 	for required, wantRepeat := range map[string]bool{"Cookie": false, "User-Agent": true} {
-		m := NewMemory()
+		m := NewMemory(manifest.NewIndex())
 		r := browse(m, "Cookie", "id=1")
 		m.update(r.Key, r.Path, func(g *group) { g.hidesDenials = true })
 		m.Prepare(r, new(search.Attempts))
@@ -68,7 +69,7 @@ func TestNoSearchWithoutRequiredHeader(t *testing.T) {
 
 func TestRefusalOutlastsCacheBuster(t *testing.T) {
 	for query, want := range map[string]bool{"token=a&_=2": true, "token=b&_=1": false} {
-		m := NewMemory()
+		m := NewMemory(manifest.NewIndex())
 		r := browse(m)
 		r.ViewerQuery = "token=a&_=1"
 		m.RecordRefusal(r)
