@@ -122,6 +122,11 @@ func (l *Location) At(origin string, now time.Time) Presence {
 	return Unknown
 }
 
+// isElsewhere reports whether the named origin is known to lack the resource, and another to have it.
+func (l *Location) isElsewhere(origin string) bool {
+	return len(l.holders) > 0 && l.At(origin, time.Now()) == Absent
+}
+
 // HasLeft reports whether the named origin was recently found to lack this very resource.
 func (l *Location) HasLeft(origin string, now time.Time) bool {
 	return l.isOwn && l.At(origin, now) == Absent

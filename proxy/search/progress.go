@@ -246,7 +246,7 @@ func (p *progress) applyReplies(l *Location, now time.Time) {
 	}
 	isNowhere := p.isComplete
 	for _, r := range p.replies {
-		isNowhere = isNowhere && r.Verdict == Lacks
+		isNowhere = isNowhere && (r.Verdict == Lacks || r.Verdict == Broken)
 		switch {
 		case r.Verdict == Lacks:
 			l.addLacking(r.origin, now)
@@ -266,7 +266,8 @@ func (p *progress) applyReplies(l *Location, now time.Time) {
 	case p.hasBegun:
 		l.foundAt = now
 	}
-	if isNowhere && len(l.holders) == 0 { // it may appear at all origins at once, and must then be balanced
+	// It may appear at all origins at once, or they all deny this viewer. A holder that is down does not change that.
+	if isNowhere && (len(l.holders) == 0 || slices.Contains(l.lacking, l.last)) {
 		l.lacking = nil
 	}
 }

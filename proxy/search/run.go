@@ -80,7 +80,8 @@ const (
 // returns the result of that origin, or else the most telling one. s may be nil.
 func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T]) Result[T] {
 	attempts := AttemptsOf(ctx)
-	if s == nil || first.Verdict == Lacks && attempts != nil && attempts.doubts.Load() {
+	isDoubted := first.Verdict == Lacks && attempts != nil && attempts.doubts.Load()
+	if s == nil || isDoubted && !s.Location.isElsewhere(first.Origin) {
 		return first
 	}
 	if req.IsLoginBound { // each login is a run of the same search
