@@ -11,6 +11,7 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/playlist"
 	"weir/proxy/search"
 	"weir/proxy/verdict"
@@ -106,4 +107,24 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 	}
 	v.fail(&proxy.Refusal{Reason: proxy.PeerChain})
 	return true
+}
+
+// rejectIfPlacedElsewhere rejects a peer's request for a segment if the peer has its manifest from another origin than
+// this edge, and reports whether it did. The peer then fills from its own origin.
+func (v *viewerRequest) rejectIfPlacedElsewhere() bool {
+	origin := v.req.Header.Get(optional.PlacementHeader)
+	delete(v.req.Header, optional.PlacementHeader)
+	placements, ok := proxy.OriginsOf(v.c.env.Upstream).(optional.Placer)
+	switch {
+	case !ok || !v.isFromPeer():
+	case playlist.Of(v.req.URL.Path).IsManifest():
+		v.placements = placements
+		if placements.PlacementOf(v.req) == "" {
+			placements.AdoptPlacement(v.req, origin)
+		}
+	case !placements.AdoptPlacement(v.req, origin):
+		v.fail(&proxy.Refusal{Reason: proxy.PeerChain})
+		return true
+	}
+	return false
 }

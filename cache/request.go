@@ -18,6 +18,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/search"
 )
 
@@ -54,6 +55,8 @@ type viewerRequest struct {
 
 	claim        *credential.Claim // nil unless the option credential applies
 	refusedFills int
+
+	placements optional.Placer // set if a peer asks for the origin of a manifest
 }
 
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
@@ -101,6 +104,9 @@ func (v *viewerRequest) serveGet() {
 	}
 	// Peers and looping proxies always add Via. A request that starts no fill, as from a new owner, cannot loop.
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
+		return
+	}
+	if h[optional.PlacementHeader] != nil && v.rejectIfPlacedElsewhere() {
 		return
 	}
 	delete(h, sharing.ViewerHeader)

@@ -15,6 +15,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/outcome"
 )
 
@@ -32,6 +33,9 @@ type responseBodyPlan struct {
 // respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
 // was written; the caller then repeats the lookup.
 func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (done bool) {
+	if v.placements != nil {
+		v.w.Header().Set(optional.PlacementHeader, v.placements.PlacementOf(v.req))
+	}
 	if v.claim != nil && !v.admit(m) {
 		return true
 	}

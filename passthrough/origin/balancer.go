@@ -42,6 +42,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/proxy"
 	"weir/proxy/login"
+	"weir/proxy/optional"
 	"weir/proxy/pathrule"
 	"weir/proxy/renumber"
 	"weir/proxy/search"
@@ -211,10 +212,35 @@ func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.O
 
 // FollowPlaylist implements [renumber.Follower].
 func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []byte) {
-	streams, path := b.router.streams, req.URL.Path
-	if mirrors, _ := b.table.mirrorPool(selectionCriteria{path: path}); mirrors != nil && b.table.hasRTMP() {
-		streams.NewRequest(req, consistency.Scope{Pool: mirrors.id, Key: streams.StreamKey(path)}).Follow(res, text)
+	if r := b.cacheRequest(req); r != nil && b.table.hasRTMP() {
+		r.Follow(res, text)
 	}
+}
+
+var _ optional.Placer = (*Balancer)(nil)
+
+// PlacementOf implements [optional.Placer].
+func (b *Balancer) PlacementOf(req *http.Request) string { return b.cacheRequest(req).ManifestOrigin() }
+
+// AdoptPlacement implements [optional.Placer]. It ignores an origin that this edge lacks, as DNS may differ by edge.
+func (b *Balancer) AdoptPlacement(req *http.Request, origin string) bool {
+	if origin == "" {
+		return true
+	}
+	q := selectionCriteria{protocol: httpProtocol, path: req.URL.Path, origin: origin, dryRun: true}
+	_, err := b.table.candidates(q)
+	r := b.cacheRequest(req)
+	return err != nil || r == nil || r.Adopt(origin)
+}
+
+// cacheRequest returns the state of req as a fill, or nil unless it is for a stream with several origins.
+func (b *Balancer) cacheRequest(req *http.Request) *consistency.Request {
+	mirrors, _ := b.table.mirrorPool(selectionCriteria{path: req.URL.Path})
+	key := b.router.streams.StreamKey(req.URL.Path)
+	if mirrors == nil || key == "" {
+		return nil
+	}
+	return b.router.streams.NewRequest(req, consistency.Scope{Pool: mirrors.id, Key: key})
 }
 
 // Ping implements [proxy.LivenessChecker].

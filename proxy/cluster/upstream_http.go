@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/forward"
+	"weir/proxy/optional"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
@@ -120,6 +121,10 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	out.URL = target
 	proxy.SetPath(out.URL, written)
 	out.Header["Weir-Peer"] = []string{u.c.tokenFor(n, path.Clean(requested))}
+	placements, isPlaced := proxy.OriginsOf(u.next).(optional.Placer)
+	if isPlaced {
+		out.Header.Set(optional.PlacementHeader, placements.PlacementOf(req))
+	}
 	trace := outcome.TraceOf(ctx)
 	trace.SetHeaders(out.Header)
 	trace.BeginAttempt(n.Name, true)
@@ -148,6 +153,10 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	res.Request = req
 	trace.SetSupplier(n.Name, true)
 	search.AttemptsOf(ctx).Charge(res.Header)
+	if isPlaced {
+		placements.AdoptPlacement(req, res.Header.Get(optional.PlacementHeader))
+		res.Header.Del(optional.PlacementHeader)
+	}
 	res.Body = &peerResponseBody{
 		ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel,
 	}

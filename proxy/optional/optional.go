@@ -37,3 +37,17 @@ type PartError interface{ Part() string }
 // A Releaser is the Conn of a proxy.RTSPConn that a mode can give up between two requests. After Release, Close leaves
 // it open, and once the mode has returned, the next request passes admission control and the handler chain anew.
 type Releaser interface{ Release() }
+
+// A Placer is a balancer that lets the edges of a cluster agree on the origin of a live stream. The edge that owns a
+// segment may never see its manifest, which may be personal or in another folder.
+type Placer interface {
+	// PlacementOf returns the origin of the manifest that req asks for, or of the live one that lists the file, or "".
+	PlacementOf(req *http.Request) string
+	// AdoptPlacement records what another edge's PlacementOf has returned. It returns false if req is for a segment
+	// whose stream is being played from another origin.
+	AdoptPlacement(req *http.Request, origin string) bool
+}
+
+// PlacementHeader carries Placer.PlacementOf between edges. A response has it only if its request had, so an older
+// edge never passes it on to a viewer.
+const PlacementHeader = "Weir-Origin"

@@ -22,17 +22,22 @@ const (
 	placementTTL = 5 * time.Minute
 	// pinTTL is how long a client stays away from a preferred origin whose manifest was outdated.
 	pinTTL = time.Minute
+	// idleTimeout is how long after a reload is due a placement yields to that of another rendition or edge.
+	idleTimeout = 10 * time.Second
 )
 
 // A placement says where a client gets a manifest and its segments.
 type placement struct {
-	origin      string
-	manifestID  uint64
-	target      time.Duration // segment duration; 0 if unknown
-	isDASH      bool
-	usedAt      time.Time
-	pinnedUntil time.Time
+	origin       string
+	manifestID   uint64
+	target       time.Duration // segment duration; 0 if unknown
+	hasSetCookie bool
+	isDASH       bool
+	usedAt       time.Time
+	pinnedUntil  time.Time
 }
+
+func (p placement) isIdle(now time.Time) bool { return now.Sub(p.usedAt) >= p.target+idleTimeout }
 
 // A viewing is the state of one client of one manifest.
 type viewing struct {
@@ -47,28 +52,76 @@ func (r *Request) placeID(name, family string) uint64 {
 	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: name, query: family, client: r.client})
 }
 
-// locate finds the placement for the request. A segment's family comes first, since the query may select one of several
-// playlists at a path. Other renditions follow a viewer's multivariant playlist. The cache is one client for all
-// streams, which may share a folder and must still be spread.
-func (r *Request) locate() {
+// locateSegment finds the placement of a file. Its family comes first, since the query may select one of several
+// playlists at a path.
+func (r *Request) locateSegment(f manifest.File) {
+	t := r.tracker
+	r.placementID = r.placeID(f.Manifest, search.Family(r.path))
+	r.placement = t.placementOf(r.placementID)
+	if r.origin == "" && f.Manifest != "" {
+		r.placementID = r.placeID(f.Manifest, "")
+		r.placement = t.placementOf(r.placementID)
+	}
+	if r.origin == "" {
+		r.placement = t.placementOf(r.placeID(f.Referrer.Folder, ""))
+	}
+}
+
+// locateManifest finds the placement of a manifest. A viewer that changes renditions stays at its origin. The cache is
+// one client for all streams, which may share a folder and must still be spread. Its fills follow a multivariant
+// playlist only if that sets a cookie, which takes the viewers' own requests to its origin.
+func (r *Request) locateManifest(f manifest.File) {
 	t, now := r.tracker, r.tracker.Now()
-	find := func(ids ...uint64) placement {
-		for _, id := range ids {
-			if p, _ := t.placements.Get(id); now.Sub(p.usedAt) < placementTTL {
-				return p
-			}
-		}
-		return placement{}
-	}
-	f := t.cfg.Streams.Lookup(r.path)
-	folder := r.placeID(f.Referrer.Folder, "")
-	if r.id == 0 {
-		r.placement = find(r.placeID(f.Manifest, search.Family(r.path)), r.placeID(f.Manifest, ""), folder)
-	} else if v, _ := t.viewings.Get(r.viewingID); now.Sub(v.usedAt) < placementTTL {
+	if v, _ := t.viewings.Get(r.viewingID); now.Sub(v.usedAt) < placementTTL {
 		r.viewing = v
-	} else if r.client.IsValid() {
-		r.origin = find(folder).origin
 	}
+	switch {
+	case r.client.IsValid() && r.isIdle(now):
+		r.origin = cmp.Or(t.placementOf(r.placeID(f.Referrer.Folder, "")).origin, r.origin)
+	case r.origin == "" && f.Top != r.path:
+		if top := t.placementOf(r.placeID(f.Top, "")); top.hasSetCookie {
+			r.origin = top.origin
+		}
+	}
+}
+
+func (t *Tracker) placementOf(id uint64) placement {
+	if p, _ := t.placements.Get(id); t.Now().Sub(p.usedAt) < placementTTL {
+		return p
+	}
+	return placement{}
+}
+
+// ManifestOrigin returns the origin of the manifest that r is for, or of the live one that lists its file, or "".
+// r may be nil.
+func (r *Request) ManifestOrigin() string {
+	switch {
+	case r == nil, !r.isLive && !r.IsManifest():
+		return ""
+	case r.IsManifest() && SelectingQuery(r.url) != "": // the other edge would place all playlists at this path
+		return ""
+	case r.IsManifest():
+		return r.origin
+	}
+	return r.tracker.placementOf(r.placementID).origin
+}
+
+// Adopt places r at the ManifestOrigin of another edge. It returns false if r is for a segment that is placed elsewhere.
+func (r *Request) Adopt(origin string) bool {
+	if r.IsManifest() {
+		r.place(Response{Response: &http.Response{}, Origin: origin}, false)
+		return true
+	}
+	t, now := r.tracker, r.tracker.Now()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	p := t.placementOf(r.placementID)
+	if p.origin != origin && !p.isIdle(now) {
+		return false
+	}
+	p.origin, p.usedAt = origin, now
+	t.placements.Add(r.placementID, p)
+	return true
 }
 
 // Placement returns the origin that the request belongs to, or "". Unless isFirm is set, the client returns from a
@@ -121,6 +174,7 @@ func (r *Request) place(res Response, isFlight bool) {
 	defer t.mu.Unlock()
 	v, _ := t.viewings.Peek(r.viewingID)
 	v.origin, v.manifestID, v.usedAt = res.Origin, r.id, now
+	v.hasSetCookie = v.hasSetCookie || res.Header["Set-Cookie"] != nil
 	if isFlight {
 		v.pinnedUntil = now.Add(pinTTL)
 	}

@@ -25,7 +25,9 @@ type Request struct {
 	url              *url.URL
 	client           netip.Addr
 	streamID         uint64 // hash of the stream's sticky key
-	viewing                 // at the time of the request; a segment has only the placement
+	placementID      uint64 // of a segment, whether or not it has one
+	isLive           bool
+	viewing          // at the time of the request; a segment has only the placement
 
 	// These are set only for a manifest.
 	id            uint64 // the same for all clients
@@ -44,10 +46,14 @@ func (t *Tracker) NewRequest(req *http.Request, s Scope) *Request {
 	if t.cfg.ByHost {
 		r.host = req.Host
 	}
+	f := t.cfg.Streams.Lookup(r.path)
+	r.isLive = f.IsLive
 	if t.IsManifest(r.path) {
 		r.identifyManifest(req)
+		r.locateManifest(f)
+	} else {
+		r.locateSegment(f)
 	}
-	r.locate()
 	return r
 }
 
