@@ -35,6 +35,8 @@ func (s *site) serveApplication(w http.ResponseWriter, req *http.Request) {
 		h.Set("Content-Type", "video/mp4")
 		h.Set("Etag", `"trailer"`)
 		http.ServeContent(w, req, "", time.Time{}, strings.NewReader(strings.Repeat("x", segmentSize)))
+	case neighborPath:
+		fmt.Fprint(w, livePlaylist("sport", time.Now().Unix()))
 	case deadLinkPath:
 		if s.Redirects {
 			http.Redirect(w, req, "http://"+fileServerHost+deadLinkPath, http.StatusFound)

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
+	"path"
 	"slices"
 	"strconv"
 	"strings"
@@ -23,6 +24,7 @@ import (
 const (
 	holdBack    = 3  // segments between a player's start and the end of a live playlist
 	reloadSteps = 10 // between two loads of the page
+	switchSteps = 17 // between two changes of the rendition
 )
 
 // A sendFunc sends the request of the viewer at an address. It is called concurrently.
@@ -38,7 +40,9 @@ type fetch struct {
 	text      string // the header and the decoded body
 	body      string // without the padding of a segment
 	size      int
-	listedBy  string // the encoder of a segment according to the playlist; empty if the URL was guessed
+	listedBy  string   // the encoder of a segment according to the playlist; empty if the URL was guessed
+	rendition string   // that the viewer plays
+	streams   []string // of which the edge lists the viewer after a segment
 }
 
 func (f *fetch) isServed() bool { return f.status/100 == 2 }
@@ -59,6 +63,9 @@ type listedSegment struct {
 
 // listing parses the response. It shares no code with the edge.
 func (f *fetch) listing() (l listing) {
+	if path.Ext(f.req.URL.Path) == ".mpd" {
+		return f.mpdListing()
+	}
 	var next listedSegment
 	for line := range strings.FieldsSeq(f.body) {
 		switch tag, value, _ := strings.Cut(line, ":"); {
@@ -90,26 +97,34 @@ type play struct {
 	fetches []*fetch
 	cookies map[string]string // as the origin has set them
 
-	variant *url.URL
-	listing listing  // empty if the last reload has failed
-	sample  *url.URL // of any segment, from which others can be guessed
-	next    int      // media sequence number
+	rendition string
+	variants  map[string]*url.URL // by rendition
+	listing   listing             // empty if the last reload has failed
+	sample    *url.URL            // of any segment, from which others can be guessed
+	next      int                 // media sequence number
 }
 
 // run plays one segment in each step, as far as the playlist has them.
 func (p *play) run() {
-	s, index := p.site, &url.URL{Path: indexPath}
-	p.variant = resolve(index, variantURI(""))
-	p.sample = resolve(p.variant, segmentURI("", 0))
+	s, index := p.site, &url.URL{Path: p.site.entryPath()}
+	renditions := s.renditions()
+	p.variants, p.sample = map[string]*url.URL{}, index
+	for _, r := range renditions {
+		p.variants[r] = resolve(index, s.variantURI("", r))
+	}
 	for p.step = range steps {
 		time.Sleep(p.Joins + time.Duration(p.step)*segmentDuration - s.elapsed())
 		isPageLoad := p.step%reloadSteps == 0
-		if isPageLoad {
-			if f := p.get(indexPath); f.isServed() {
-				p.variant = resolve(index, strings.Fields(f.body)[2])
+		if isPageLoad && kindOf(index) == indexFile {
+			if f := p.get(index.Path); f.isServed() {
+				for i, r := range renditions {
+					p.variants[r] = resolve(index, strings.Fields(f.body)[2+2*i])
+				}
 			}
 		}
-		if s.IsLive || isPageLoad {
+		previous := p.rendition
+		p.rendition = renditions[p.step/switchSteps%len(renditions)]
+		if s.IsLive || isPageLoad || p.rendition != previous {
 			p.reload()
 		}
 		if isPageLoad && p.listing.key != nil {
@@ -117,13 +132,13 @@ func (p *play) run() {
 		}
 		p.playNext()
 		if p.step%reloadSteps == reloadSteps-1 && !s.IsLive { // a seek back
-			p.get(withNumber(p.sample, 0).String())
+			p.get(s.withNumber(p.sample, 0).String())
 		}
 	}
 }
 
 func (p *play) reload() {
-	u := *p.variant
+	u := *p.variants[p.rendition]
 	if p.site.BustsCaches {
 		u.RawQuery = strings.TrimPrefix(fmt.Sprint(u.RawQuery, "&_=", time.Now().UnixMilli()), "&")
 	}
@@ -140,7 +155,7 @@ func (p *play) playNext() {
 		if s.IsLive {
 			p.next = s.newest(p.Joins) - holdBack + p.step
 		}
-		p.get(withNumber(p.sample, p.next).String())
+		p.get(s.withNumber(p.sample, p.next).String())
 		p.next++
 		return
 	}
@@ -149,13 +164,14 @@ func (p *play) playNext() {
 	}
 	if i := p.next - listed[0].sequence; i < len(listed) {
 		p.sample = listed[i].url
-		p.get(p.sample.String()).listedBy = listed[i].encoder
+		f := p.get(p.sample.String())
+		f.listedBy, f.streams = listed[i].encoder, s.streamsOf(p.Addr)
 		p.next++
 	}
 }
 
 func (p *play) get(target string) *fetch {
-	f := &fetch{req: p.request(target), step: p.step, from: p.site.elapsed()}
+	f := &fetch{req: p.request(target), step: p.step, rendition: p.rendition, from: p.site.elapsed()}
 	res := p.send(f.req.Clone(f.req.Context()), p.Addr)
 	body := io.Reader(res.Body)
 	if res.Header.Get("Content-Encoding") == "gzip" {
@@ -186,11 +202,11 @@ func (p *play) counterpart(f *fetch) *fetch {
 	return nil
 }
 
-// sessionStart returns when the viewer first got the media playlist in the session of f.
+// sessionStart returns when the viewer first got the media playlist of f in its session.
 func (p *play) sessionStart(f *fetch) time.Duration {
 	session := sessionID.FindString(f.req.URL.String())
 	first := slices.IndexFunc(p.fetches, func(own *fetch) bool {
-		return own.kind() == variantFile && own.isServed() && strings.Contains(own.req.URL.String(), session)
+		return own.req.URL.Path == f.req.URL.Path && own.isServed() && strings.Contains(own.req.URL.String(), session)
 	})
 	return p.fetches[first].to
 }
@@ -216,7 +232,7 @@ func (p *play) request(target string) *http.Request {
 	name, isParameter := strings.CutPrefix(string(p.site.Check), "?")
 	switch query := req.URL.Query(); {
 	case kindOf(req.URL) == otherFile, p.Secret == "", p.site.Check == noCheck, p.site.Check == byAddress:
-	case isParameter && p.site.PassesOn && kindOf(req.URL) != indexFile:
+	case isParameter && p.site.PassesOn && req.URL.Path != p.site.entryPath():
 	case isParameter:
 		query.Set(name, p.Secret)
 		req.URL.RawQuery = query.Encode()

@@ -313,6 +313,7 @@ type edge struct {
 	handlers map[mode]proxy.Handler
 	builders map[mode]proxy.ModeBuilder
 	env      proxy.Env
+	gateAPI  http.Handler // see startWithGate
 	viewers  atomic.Uint32
 	work     sync.WaitGroup
 }

@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/httptest"
 	"net/netip"
 	"slices"
 	"strings"
@@ -19,6 +18,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cluster"
 	"weir/proxy/internal/simulated"
+	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 	"weir/proxy/search"
 )
@@ -29,13 +29,14 @@ var (
 )
 
 // What an edge may cost the origins beyond a direct connection. A failure is a direct response that does not say
-// whether another origin would serve the viewer: 404, an object store's 403, 429 or 5xx.
+// whether another origin would serve the viewer: 404, an object store's 403, 429 or 5xx. An edge learns who may have
+// segments for each of their folders, since origins may protect each differently.
 const (
-	extraPerStream = 18 // requests at each edge, and three more for each origin
+	extraPerFolder = 18 // requests at each edge, and three more for each origin
 	extraPerViewer = 12 // requests in 30 s: six for the playlists, and six for the segments
 	// A failure may cost a request at each origin, and a probe at up to search.ExtraAttempts of the others.
 	// Segments are fetched in vain by prefetch, and by the fills that find them to be private.
-	extraSegmentsPerStream = 6
+	extraSegmentsPerFolder = 6
 	extraSegmentsPerViewer = 2
 	checksPerViewer        = 4 // in 30 s: with and without credentials, for each of two sessions
 )
@@ -53,7 +54,7 @@ const (
 const verdictTTL = 30 * time.Second
 
 // Each seed draws two worlds. In a fleet, a viewer of any mode is served if any origin can. In a trial, one audience
-// plays HLS directly and through an edge, and the direct run says what is right. Repeat one with
+// plays a stream directly and through an edge, and the direct run says what is right. Repeat one with
 // -run NoHarm/^SEED$ -seeds 2000 -trace-origins.
 func TestEdgeDoesNoHarm(t *testing.T) {
 	for seed := range *seeds {
@@ -125,15 +126,20 @@ func (x *trial) run() {
 	if *isTraced {
 		behind.log = x.t
 	}
-	edges := x.startEdges(behind)
+	behind.edges = x.startEdges(behind)
 	send := func(req *http.Request, from netip.Addr) *http.Response {
-		w, v := httptest.NewRecorder(), &proxy.Viewer{Addr: netip.AddrPortFrom(from, 1), Protocol: "http"}
-		edges[int(from.As4()[3])%len(edges)].serve(x.mode, w, req, v)
-		return w.Result()
+		return behind.edgeOf(from).checkAndServe(x.mode, req, from)
+	}
+	if behind.hasNeighbor() {
+		for n := range byte(x.edges) {
+			go behind.newcomer(send, n).get(neighborPath)
+		}
 	}
 	plays, visits := behind.runAudience(send)
 	for i, p := range plays {
 		x.checkService(p, direct[i])
+		x.checkCount(p)
+		x.checkStay(p)
 		for _, got := range p.fetches {
 			x.checkProtection(p, got)
 			x.checkPlaylist(p, got)
@@ -188,7 +194,7 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 		edges = append(edges, e)
 	}
 	for _, e := range edges {
-		e.start()
+		e.startWithGate(x.mode)
 	}
 	return edges
 }
@@ -251,9 +257,54 @@ func (x *trial) checkSegment(p *play, got *fetch, plays []*play) {
 		x.failf("at %v, %v gets the wrong media for %s: %.300s", got.from, p.Addr, got.req.URL, got.text)
 	}
 	isMixed := got.listedBy != "" && got.listedBy != encoder
-	if isMixed && !x.isNearOutage(got) && !x.isNearFailback(got, plays) {
+	if !isMixed || x.isNearOutage(got) {
+		return
+	}
+	if !x.isNearFailback(got, plays) && !x.wasFilledUnlisted(got, plays) {
 		x.failf("at %v, %v gets %s from %s, but its playlist from %s", got.from, p.Addr, got.req.URL, encoder,
 			got.listedBy)
+	}
+}
+
+// wasFilledUnlisted reports whether a segment outside its manifest's folder was first requested at an edge that had
+// served no manifest with it. That edge could not know its stream.
+func (x *trial) wasFilledUnlisted(f *fetch, plays []*play) bool {
+	if x.mode != filled || !strings.Contains(x.policy.Segment, "/") {
+		return false
+	}
+	isSame := func(l listedSegment) bool { return l.url.Path == f.req.URL.Path }
+	first, at, listedAt := f, (*edge)(nil), map[*edge][]time.Duration{}
+	for _, p := range plays {
+		e := p.site.edgeOf(p.Addr)
+		for _, other := range p.fetches {
+			if other.req.URL.Path == f.req.URL.Path && other.from <= first.from {
+				first, at = other, e
+			}
+			if other.kind() == variantFile && slices.ContainsFunc(other.listing().segments, isSame) {
+				listedAt[e] = append(listedAt[e], other.to)
+			}
+		}
+	}
+	return len(listedAt[at]) == 0 || slices.Min(listedAt[at]) > first.from
+}
+
+// checkStay asserts that in pass-through, only an outage moves a viewer to another origin, and its end does not. A
+// session returns to the origin that has issued it.
+func (x *trial) checkStay(p *play) {
+	if x.mode != proxied || x.policy.Sessions != noSessions || x.policy.FailsEverywhere {
+		return
+	}
+	last := &fetch{}
+	for _, f := range p.fetches {
+		if f.listedBy == "" {
+			continue
+		}
+		isInOutage := f.to >= x.policy.FailsAt && last.from < x.policy.FailsAt+x.policy.FailsFor
+		hasFailed := isInOutage && last.listedBy == p.site.encoderOf(int(p.site.failing.Load()))
+		if cmp.Or(last.listedBy, f.listedBy) != f.listedBy && !hasFailed {
+			x.failf("at %v, %v moves from %s to %s", f.from, p.Addr, last.listedBy, f.listedBy)
+		}
+		last = f
 	}
 }
 
@@ -282,7 +333,7 @@ func (x *trial) checkService(p, direct *play) {
 		if want == nil || !want.isServed() {
 			continue
 		}
-		if got.kind() == indexFile {
+		if got.req.URL.Path == p.site.entryPath() {
 			hasMissedURIs = false
 		}
 		switch {
@@ -307,6 +358,9 @@ func (x *trial) checkProtection(p *play, got *fetch) {
 	}
 	if id := sessionID.FindStringSubmatch(got.text); id != nil && id[1] != p.Addr.String() {
 		x.failf("at %v, %v gets the session %s in %s", got.from, p.Addr, id[0], got.req.URL)
+	}
+	if strings.Contains(got.text, optional.PlacementHeader) {
+		x.failf("at %v, %v sees the name of an origin in %s", got.from, p.Addr, got.req.URL)
 	}
 	if s.prefetched != "" {
 		x.failf("the edge has prefetched %s", s.prefetched)
@@ -346,7 +400,8 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 	origins := p.servers()
 	periods := int((steps*segmentDuration + verdictTTL - 1) / verdictTTL)
 	extraPerFailure := origins + min(origins-1, search.ExtraAttempts)
-	extra := x.edges*(extraPerStream+3*origins) + failures*extraPerFailure + viewers*periods*extraPerViewer
+	extra := x.edges*behind.folders()*(extraPerFolder+3*origins) + failures*extraPerFailure
+	extra += viewers * periods * extraPerViewer
 	if p.Redirects { // the edge follows them
 		extra += shared
 	}
@@ -356,7 +411,7 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 		x.failf("the origins get %d requests through the edge, and %d directly; %d more are allowed", requests,
 			directRequests, extra)
 	}
-	extra = segmentSize * (x.edges*extraSegmentsPerStream + viewers*extraSegmentsPerViewer + shared)
+	extra = segmentSize * (x.vainSegments(behind) + viewers*extraSegmentsPerViewer + shared)
 	if x.declared != nil && p.IgnoresRange { // for the checks
 		extra += segmentSize * viewers * periods * checksPerViewer
 	}
@@ -366,13 +421,20 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 	}
 }
 
+// vainSegments returns how many segments the edges may fetch in vain for any number of viewers. Prefetch is ahead in
+// each rendition that the early or the late viewers leave.
+func (x *trial) vainSegments(s *site) int {
+	switches := 2 * (steps / switchSteps) * (len(s.renditions()) - 1)
+	return x.edges*s.folders()*extraSegmentsPerFolder + switches*holdBack
+}
+
 // checkShield asserts that the origins send each segment about once if the stream is public, and that healthy origins
 // do so under the option credential.
 func (x *trial) checkShield(s *site, plays []*play) {
 	extra := len(plays) * extraSegmentsPerViewer
 	switch {
 	case x.mode == filled && s.isPublic():
-		extra = x.edges * extraSegmentsPerStream
+		extra = x.vainSegments(s)
 	case x.declared == nil, s.FailsFor > 0, s.IgnoresRange, s.CacheControl == "no-store", s.Sessions == wowza:
 		return
 	case x.edges > 1 && s.CacheControl == "no-cache" && !s.Validators:
@@ -399,14 +461,16 @@ func (x *trial) checkPlaylistShield(s *site) {
 		return
 	}
 	const from, to = 50 * time.Second, steps * segmentDuration // all viewers play then
-	sent := 0
+	sent := map[string]int{}
 	for _, e := range s.history() {
 		isCounted := e.at >= from && e.at < to
 		if isCounted && kindOf(e.url) == variantFile && e.status == http.StatusOK {
-			sent++
+			sent[e.url.Path]++
 		}
 	}
-	if limit := 1 + int(2*(to-from)/segmentDuration); sent > limit {
-		x.failf("the origins send the playlist %d times in %v, want at most %d", sent, to-from, limit)
+	for name, n := range sent {
+		if limit := 1 + int(2*(to-from)/segmentDuration); n > limit {
+			x.failf("the origins send %s %d times in %v, want at most %d", name, n, to-from, limit)
+		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -68,6 +69,7 @@ var sessionID = regexp.MustCompile(`_w\d+_([\d.]*)_`)
 
 // A policy says how all origins of a site respond.
 type policy struct {
+	layout
 	Check                    check
 	OnManifests, OnSegments  bool
 	Denial                   string // a status, or "bucket" for an object store's 403
@@ -97,6 +99,7 @@ type policy struct {
 
 func drawPolicy(r *rand.Rand) policy {
 	p := policy{
+		layout: plainLayout,
 		Check: pick(r, noCheck, byToken, byToken, byKey, byCookie, byPassword, byTokenHeader, byCustomHeader,
 			byAddress),
 		Denial: pick(r, "401", "403", "403", "404", "bucket"), AdmitsEdge: r.IntN(3) > 0,
@@ -193,6 +196,7 @@ type site struct {
 	accounts []account
 	began    time.Time
 	log      *testing.T   // nil unless its requests are logged
+	edges    []*edge      // nil in the direct run
 	failing  atomic.Int32 // the origin that the outage hits
 
 	mu          sync.Mutex
@@ -230,6 +234,17 @@ func (s *site) cost(kinds ...fileKind) (requests, bytes int) {
 		}
 	}
 	return requests, bytes
+}
+
+// folders returns the number of folders in which segments have been requested.
+func (s *site) folders() int {
+	all := map[string]bool{}
+	for _, e := range s.history() {
+		if kindOf(e.url) == segmentFile {
+			all[path.Dir(e.url.Path)] = true
+		}
+	}
+	return len(all)
 }
 
 func (s *site) elapsed() time.Duration { return time.Since(s.began) }
@@ -397,6 +412,9 @@ func (s *site) serveSegment(w http.ResponseWriter, req *http.Request, encoder, d
 		w.Header().Set("Etag", `"`+encoder+`"`)
 	}
 	w.Header().Set("Content-Type", "video/mp2t")
+	if s.isDASH() {
+		w.Header().Set("Content-Type", "video/mp4")
+	}
 	if s.IgnoresRange {
 		req = req.Clone(req.Context())
 		req.Header.Del("Range")
@@ -428,10 +446,19 @@ func (s *site) serveManifest(w http.ResponseWriter, req *http.Request, n int) {
 	if s.Sessions == mediaMTX || s.Sessions == restreamer && isIndex {
 		directives = "private"
 	}
-	text := "#EXTM3U\n" + s.mediaPlaylist(n, prefix, query.Encode())
-	if isIndex {
-		text = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=80000\n" + variantURI(prefix) + "?" + query.Encode() + "\n"
-	} else if s.elapsed() < s.FailsAt {
+	text := "#EXTM3U\n"
+	switch {
+	case isIndex:
+		for i, r := range s.renditions() {
+			text += fmt.Sprintf("#EXT-X-STREAM-INF:BANDWIDTH=%d\n", 80000+i)
+			text += s.variantURI(prefix, r) + "?" + query.Encode() + "\n"
+		}
+	case s.isDASH():
+		text = s.mpd(n, query.Encode())
+	default:
+		text += s.mediaPlaylist(n, prefix, renditionOf(req.URL), query.Encode())
+	}
+	if !isIndex && s.elapsed() < s.FailsAt {
 		s.failing.Store(int32(n))
 	}
 	if directives != "" {
@@ -471,7 +498,7 @@ func (s *site) breaksUpTo(n int) int {
 	return n / breakInterval
 }
 
-func (s *site) mediaPlaylist(origin int, session, query string) string {
+func (s *site) mediaPlaylist(origin int, session, rendition, query string) string {
 	first, last, end := 0, s.newestAt(origin), "#EXT-X-ENDLIST\n"
 	if s.IsLive {
 		first, end = last-window+1, ""
@@ -490,7 +517,7 @@ func (s *site) mediaPlaylist(origin int, session, query string) string {
 		if s.breaksUpTo(n) > s.breaksUpTo(n-1) {
 			text += "#EXT-X-DISCONTINUITY\n"
 		}
-		text += fmt.Sprintf("#EXTINF:2,%s\n%s%s\n", s.encoderOf(origin), segmentURI(session, n), query)
+		text += fmt.Sprintf("#EXTINF:2,%s\n%s%s\n", s.encoderOf(origin), expand(s.Segment, session, rendition, n), query)
 	}
 	return text + end
 }

@@ -1,10 +1,13 @@
 package searchtest
 
 import (
+	"fmt"
 	"math/rand/v2"
+	"net/netip"
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -36,7 +39,11 @@ func drawTrial(t *testing.T, seed uint64) *trial {
 	r := rand.New(rand.NewPCG(seed, 1))
 	for {
 		x := newTrial(t, r)
-		if seed >= uint64(len(situations)) || situations[seed](x) {
+		if seed >= uint64(len(situations)) {
+			x.policy.drawLayout(rand.New(rand.NewPCG(seed, 2)))
+			return x
+		}
+		if situations[seed](x) {
 			return x
 		}
 	}
@@ -68,4 +75,67 @@ func (x *trial) hasExpiringToken() bool {
 	}
 	hasViewers := slices.ContainsFunc(x.accounts, isAhead) && slices.ContainsFunc(x.accounts, expires)
 	return x.isHealthyCache() && isProtected && hasViewers
+}
+
+// These trials are too rare for a short run. Those with an outage also run without it.
+func TestRareTrials(t *testing.T) {
+	for name, change := range map[string]func(x *trial, p *policy){
+		"cluster with sessions": func(x *trial, p *policy) {
+			x.edges, x.declared, x.accounts = 3, []string{"id"}, x.accounts[:2]
+			p.Sessions, p.Failure = go2rtc, "503"
+		},
+		"cluster with dated folders": func(x *trial, p *policy) {
+			x.edges, p.layout, p.Failure = 3, datedLayout, "503"
+		},
+		"cluster with a cookie": func(x *trial, p *policy) {
+			x.edges, p.layout, p.HasBalancerCookie = 3, nestedLayout, true
+		},
+		"cookie above the playlist": func(_ *trial, p *policy) { p.layout, p.HasBalancerCookie = aboveLayout, true },
+		"segments before their playlist": func(_ *trial, p *policy) {
+			p.layout, p.IsLive, p.CacheControl, p.FailsEverywhere = aboveLayout, false, "no-store", true
+			p.Failure, p.FailsAt, p.HasOwnEncoders = "503", 25*time.Second, false
+		},
+		"denial by 404": func(x *trial, p *policy) {
+			x.mode, p.Check, p.OnManifests, p.Denial, p.Failure = proxied, byCookie, true, "404", "down"
+			for i := range x.accounts[1:] {
+				a := &x.accounts[i]
+				a.Secret, a.ValidUntil, a.Joins = fmt.Sprint("secret-", i), time.Hour, time.Duration(i+1)*time.Second/4
+			}
+		},
+		"return to a rendition": func(x *trial, p *policy) {
+			x.mode, p.layout, p.Failure, p.FailsAt = proxied, nestedLayout, "503", 37*time.Second
+		},
+		"new rendition at a failing holder": func(_ *trial, p *policy) {
+			p.layout, p.IsLive, p.HasBalancerCookie, p.Origins, p.Holders = nestedDASH, false, true, 2, 1
+			p.Failure, p.FailsAt, p.Delay = "500", 25*time.Second, 100*time.Millisecond
+		},
+	} {
+		for _, outage := range []time.Duration{0, 20 * time.Second} {
+			x := newPublicTrial(outage)
+			change(x, &x.policy)
+			if outage > 0 && x.policy.Failure == "" {
+				continue
+			}
+			t.Run(fmt.Sprint(name, "/", outage), func(t *testing.T) {
+				t.Parallel()
+				synctest.Test(t, func(t *testing.T) {
+					x.t = t
+					x.run()
+				})
+			})
+		}
+	}
+}
+
+// newPublicTrial returns a cached live stream whose origins have their own encoders. Its first viewer joins late.
+func newPublicTrial(outage time.Duration) *trial {
+	x := &trial{mode: filled, edges: 1, policy: policy{
+		layout: plainLayout, Check: noCheck, CacheControl: "max-age=600", AppCacheControl: "private", IsLive: true,
+		Origins: 4, Holders: 4, HasOwnEncoders: true, FailsAt: 17 * time.Second, FailsFor: outage,
+	}}
+	for n := range byte(7) {
+		x.accounts = append(x.accounts, account{Addr: netip.AddrFrom4([4]byte{198, 51, 100, n + 1}), IsBrowser: true})
+	}
+	x.accounts[0].Joins = 40 * time.Second
+	return x
 }
