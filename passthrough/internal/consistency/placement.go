@@ -106,7 +106,7 @@ func (r *Request) ManifestOrigin() string {
 	return r.tracker.placementOf(r.placementID).origin
 }
 
-// Adopt places r at the ManifestOrigin of another edge. It returns false if r is for a segment that is placed elsewhere.
+// Adopt places r at the ManifestOrigin of another edge. It returns false for a segment that is placed elsewhere.
 func (r *Request) Adopt(origin string) bool {
 	if r.IsManifest() {
 		r.place(Response{Response: &http.Response{}, Origin: origin}, false)
