@@ -26,7 +26,7 @@ const wrapMaster = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=7\nv/x.m3u8\n"
 func TestWrapParsesPlaylists(t *testing.T) {
 	f := func(what string, want bool, method, path string, h http.HandlerFunc) {
 		t.Helper()
-		s := newProxiedStreams(manifest.NewIndex())
+		s := newStreamIndex()
 		url := serveTCP(t, newMiddleware(handlerFunc{h}, &Options{}, s, neverPlaying))
 		req, _ := http.NewRequest(method, url+path, nil)
 		if res, err := http.DefaultClient.Do(req); err == nil {
@@ -94,7 +94,7 @@ func TestWrapCookie(t *testing.T) {
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what, path string, v proxy.Viewer, wantCookie bool, wantControl string, h http.HandlerFunc) {
 		t.Helper()
-		next := newMiddleware(handlerFunc{h}, &Options{Carry: "cookie", Cookie: "tok"}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+		next := newMiddleware(handlerFunc{h}, &Options{Carry: "cookie", Cookie: "tok"}, newStreamIndex(), neverPlaying)
 		url := serveTCP(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &v)))
 		}))
@@ -148,7 +148,7 @@ func TestWrapHit(t *testing.T) {
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		h := newMiddleware(hits, &o, newProxiedStreams(manifest.NewIndex()), neverPlaying).(proxy.FastHandler).Hit(&p)
+		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, %d requests", what, h != nil, hits.n)
 		}
@@ -167,7 +167,7 @@ func TestWrapHit(t *testing.T) {
 	f("a peer's", pace, proxy.FastRequest{Path: "/a/x.mp4", Viewer: &proxy.Viewer{Peer: true}}, true)
 	f("segment, paced", pace, proxy.FastRequest{Path: "/a/x.m4s"}, true)
 	f("playlist, paced", pace, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
-	if _, ok := newMiddleware(handlerFunc{}, &Options{}, newProxiedStreams(manifest.NewIndex()), neverPlaying).(proxy.FastHandler); ok {
+	if _, ok := newMiddleware(handlerFunc{}, &Options{}, newStreamIndex(), neverPlaying).(proxy.FastHandler); ok {
 		t.Error("a Hitter around none")
 	}
 }
@@ -186,7 +186,7 @@ func (h *fakeFastHandler) Hit(*proxy.FastRequest) *proxy.FastResponse {
 func TestWrapRTSP(t *testing.T) {
 	next := &proxytest.NextHandler{}
 	_, c := proxytest.RTSPConn(t, "OPTIONS rtsp://edge/a RTSP/1.0\r\nCSeq: 1\r\n\r\n")
-	newMiddleware(next, &Options{}, newProxiedStreams(manifest.NewIndex()), neverPlaying).ServeRTSP(context.Background(), c)
+	newMiddleware(next, &Options{}, newStreamIndex(), neverPlaying).ServeRTSP(context.Background(), c)
 	if got := next.RTSP(); len(got) != 1 {
 		t.Errorf("passed on %q", got)
 	}
@@ -201,7 +201,7 @@ func TestWrapWriters(t *testing.T) {
 			if _, ok := w.(*responseWriter); ok != wantWrapped {
 				t.Errorf("%s: wrapped %v", path, ok)
 			}
-		}}, &o, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+		}}, &o, newStreamIndex(), neverPlaying)
 		h.ServeHTTP(rec, httptest.NewRequest("GET", path, nil))
 	}
 	f("/a/1.ts", false, Options{Pace: 1, Cookie: "tok"})
@@ -356,7 +356,7 @@ func (w *brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 // The middleware should add no measurable cost to a segment request.
 func BenchmarkWrapPassthrough(b *testing.B) {
 	next := &fakeFastHandler{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
-	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Grant: &credentials.Grant{Token: "a.b", Path: "/live"}, Cookie: "tok=a.b"}
 	req := httptest.NewRequest("GET", "/live/cam/segment-000123.ts", nil)
 	req = req.WithContext(proxy.WithViewer(req.Context(), v))
@@ -398,7 +398,7 @@ func gzipped(text string) string {
 
 // The origin stores its playlist compressed, and gives each session a folder of its own.
 func TestCompressedPlaylistOfEachSession(t *testing.T) {
-	s, session := newProxiedStreams(manifest.NewIndex()), ""
+	s, session := newStreamIndex(), ""
 	m := newMiddleware(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 		io.WriteString(w, gzipped(strings.Replace(wrapMaster, "v/", session+"/", 1))) //nolint:errcheck // a recorder
@@ -415,3 +415,5 @@ func TestCompressedPlaylistOfEachSession(t *testing.T) {
 		}
 	}
 }
+
+func newStreamIndex() *proxiedStreams { return newProxiedStreams(manifest.NewIndex()) }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 )
@@ -59,7 +58,7 @@ func TestPacerFor(t *testing.T) {
 func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
-		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newProxiedStreams(manifest.NewIndex()),
+		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(),
 			func(*proxy.Viewer) bool { return watches }).(*middleware)
 		if got := w.canPace(&proxy.Viewer{}, playlist.Of(path)); got != want {
 			t.Errorf("%s, watches %v: paced %v", path, watches, got)
@@ -75,7 +74,7 @@ func TestPaceNumbered(t *testing.T) {
 // A chunk reaches the viewer before the pause that follows it, however small it is.
 func TestPacedChunksAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newProxiedStreams(manifest.NewIndex()), nil).(*middleware)
+		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), nil).(*middleware)
 		rec := httptest.NewRecorder()
 		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil))
 		w.Header().Set("Content-Length", strconv.Itoa(3*minChunk))
@@ -136,7 +135,7 @@ func pipeClient(t *testing.T, h http.Handler, http2 bool) *http.Client {
 
 // wrapFunc returns f with the admission middleware around it.
 func wrapFunc(f http.HandlerFunc, o Options) proxy.Handler {
-	return newMiddleware(handlerFunc{f}, &o, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+	return newMiddleware(handlerFunc{f}, &o, newStreamIndex(), neverPlaying)
 }
 
 type handlerFunc struct{ http.HandlerFunc }

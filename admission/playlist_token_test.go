@@ -13,7 +13,6 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/manifest"
 )
 
 func TestAddTokenToHLS(t *testing.T) {
@@ -89,7 +88,7 @@ func serveLongPlaylist(t *testing.T, path, text string, pieceSize int) *httptest
 		for piece := range slices.Chunk([]byte(text), pieceSize) {
 			w.Write(piece)
 		}
-	}), &Options{Carry: "query"}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+	}), &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Path: path, Target: path + "?token=x.y", Grant: &credentials.Grant{Token: "x.y"}}
 	rec := httptest.NewRecorder()
 	w.ServeHTTP(rec, httptest.NewRequest("GET", path, nil).WithContext(proxy.WithViewer(t.Context(), v)))
@@ -151,7 +150,7 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 		io.WriteString(w, text)
 	})
 	g := &credentials.Grant{Token: "x.y"}
-	w := newMiddleware(chain, &Options{Carry: "query"}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+	w := newMiddleware(chain, &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
 	f := func(method, path, query string, code int, want string) {
 		t.Helper()
 		v := &proxy.Viewer{Path: path, Target: path + query, Grant: g}
@@ -189,7 +188,7 @@ func (modeFunc) ServeRTSP(context.Context, *proxy.RTSPConn)         {}
 
 func TestTokenThatFitsNoCookieIsAddedToURIs(t *testing.T) {
 	w := newMiddleware(modeFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("a.ts\n")) }),
-		&Options{Carry: "cookie", Cookie: "c"}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+		&Options{Carry: "cookie", Cookie: "c"}, newStreamIndex(), neverPlaying)
 	for size, isInURIs := range map[int]bool{maxCookie - 1: false, maxCookie: true} {
 		token := strings.Repeat("x", size)
 		v := &proxy.Viewer{Target: "/a.m3u8?token=" + token, Grant: &credentials.Grant{Token: token, Path: "/"}}

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
 )
 
 // A viewer that may only play recordings gets only files that have a length and are no longer being written.
@@ -23,7 +22,7 @@ func TestVODOnlyViewers(t *testing.T) {
 			}
 			w.WriteHeader(code)
 			fmt.Fprint(w, "movie") //nolint:errcheck // the test checks what the client receives
-		}}, &Options{}, newProxiedStreams(manifest.NewIndex()), neverPlaying)
+		}}, &Options{}, newStreamIndex(), neverPlaying)
 		r := httptest.NewRequest("GET", path, nil)
 		w := httptest.NewRecorder()
 		next.ServeHTTP(w,

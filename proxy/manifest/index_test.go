@@ -77,7 +77,9 @@ func TestTitles(t *testing.T) {
 		manifests []string
 		paths     map[string]string // by title
 	}{
-		"unlisted": {nil, map[string]string{"/": "/x.m3u8 /", "/a": "/a/x.m3u8 /a/ /a/b /a/page.html", "/a/b": "/a/b/1.ts"}},
+		"unlisted": {
+			nil, map[string]string{"/": "/x.m3u8 /", "/a": "/a/x.m3u8 /a/ /a/b /a/page.html", "/a/b": "/a/b/1.ts"},
+		},
 		"nested": {
 			[]string{"/show/master.m3u8", showMaster, "/show/360p/index.m3u8", segments("segs/1.ts")},
 			map[string]string{
@@ -89,7 +91,8 @@ func TestTitles(t *testing.T) {
 		"flat": {
 			[]string{"/h/cam1.m3u8", numbered("cam1%d.ts", 0, 3), "/h/cam2.m3u8", numbered("cam2%d.ts", 0, 3)},
 			map[string]string{
-				"/h/cam1": "/h/cam1.m3u8 /h/cam12.ts", "/h/cam2": "/h/cam20.ts", "/h/new": "/h/new.m3u8", "/h": "/h/a.jpg",
+				"/h/cam1": "/h/cam1.m3u8 /h/cam12.ts", "/h/cam2": "/h/cam20.ts",
+				"/h/new": "/h/new.m3u8", "/h": "/h/a.jpg",
 			},
 		},
 		"flat ladders": {
@@ -185,7 +188,8 @@ func TestDurationsAndRates(t *testing.T) {
 
 func TestViewersAddNoEntries(t *testing.T) {
 	for _, c := range [][2]string{
-		{"v.m3u8?token=ID", "%d.ts?token=ID"}, {"chunklist_wID.m3u8", "media_wID_%d.ts"}, {"5f0c-ID-77ab/v.m3u8", "%d.ts"},
+		{"v.m3u8?token=ID", "%d.ts?token=ID"}, {"chunklist_wID.m3u8", "media_wID_%d.ts"},
+		{"5f0c-ID-77ab/v.m3u8", "%d.ts"},
 	} {
 		x, sizes := NewIndex(), map[int]bool{}
 		for viewer := range 10 {
@@ -243,6 +247,15 @@ func TestIndexIsBounded(t *testing.T) {
 	})
 }
 
+func TestEvictedVariantRejoinsItsStream(t *testing.T) {
+	x := indexOf("/a/m.m3u8", variants("lo.m3u8"))
+	x.manifests.Remove("/a/lo.m3u8")
+	x.Add("/a/m.m3u8", []byte(variants("lo.m3u8")))
+	if got := x.Lookup("/a/lo.m3u8").Title; got != "/a" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestIndexConcurrency(t *testing.T) {
 	x := indexOf("/show/master.m3u8", showMaster)
 	var wg sync.WaitGroup
@@ -265,7 +278,8 @@ func FuzzIndex(f *testing.F) {
 	f.Add("/show/master.m3u8", []byte(showMaster))
 	f.Add("/dash/x.mpd", []byte(showMPD))
 	f.Add("/", []byte(segments("/a/b/c", "//h/x", "a/b?c/d", "1.ts", "2.ts")))
-	f.Add("/a/x.m3u8", []byte("\ufeff#EXTM3U\r\n#EXT-X-MEDIA:URI=\"../b/x\r\n#EXT-X-STREAM-INF:BANDWIDTH=-1\r\n%2e%2e/c\r\n"))
+	f.Add("/a/x.m3u8",
+		[]byte("\ufeff#EXTM3U\r\n#EXT-X-MEDIA:URI=\"../b/x\r\n#EXT-X-STREAM-INF:BANDWIDTH=-1\r\n%2e%2e/c\r\n"))
 	f.Fuzz(func(t *testing.T, name string, text []byte) {
 		if clean, err := proxy.CleanPath(name); err != nil || clean != name {
 			return

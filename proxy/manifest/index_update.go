@@ -222,4 +222,7 @@ func (x *Index) forget(_ string, m *entry) {
 	x.unlist(m, func(listedFile) bool { return true })
 	x.count(m, -1)
 	x.weight -= m.weight
+	if parent, ok := x.manifests.Peek(m.parent); ok {
+		parent.version = 0 // it has to list m again
+	}
 }

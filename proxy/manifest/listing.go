@@ -112,7 +112,8 @@ func (l *listing) readMPD(d *playlist.DASH) {
 	for _, t := range d.Tracks[max(0, len(d.Tracks)-maxEntries):] {
 		init, template := l.resolve(t.Init), l.resolve(t.Expand("$"))
 		name := "#" + cmp.Or(template, init, strconv.Itoa(len(l.renditions)))
-		l.renditions = append(l.renditions, listedRendition{name, proxy.BitRate(t.Bandwidth), map[pattern]time.Duration{}})
+		r := listedRendition{name, proxy.BitRate(t.Bandwidth), map[pattern]time.Duration{}}
+		l.renditions = append(l.renditions, r)
 		l.addSeries(len(t.Segments), func(i int) (string, time.Duration) { return t.Segments[i], d.Segment })
 		l.add(pattern{before: init}, 0)
 		before, after, isNumbered := strings.Cut(template, "$")

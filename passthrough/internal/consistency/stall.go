@@ -69,7 +69,8 @@ func (r *Request) headID(res Response) uint64 {
 	if r.manifestID != 0 || res.Manifest == nil || SelectingQuery(r.url) == "" {
 		return r.id
 	}
-	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: r.path, query: search.Family(res.LastSegment(r.url))})
+	family := search.Family(res.LastSegment(r.url))
+	return r.tracker.id(resourceKey{pool: r.pool, host: r.host, path: r.path, query: family})
 }
 
 // observe updates the head with res. A 304 confirms it.

@@ -23,7 +23,8 @@ func (c *Config) credentialWarnings() (all []string) {
 		}
 		if open := c.uncheckedPath(r); open != "" {
 			all = append(all, fmt.Sprintf("-rule %s: credential does not guard %s, since no origin checks the viewers "+
-				"of a source or a folder; use -admission.keys or -admission.hook, or set credential=off there", r.Path, open))
+				"of a source or a folder; use -admission.keys or -admission.hook, or set credential=off there",
+				r.Path, open))
 		}
 		own := c.tokenParameters()
 		if i := slices.IndexFunc(own, declared.Parameters.Has); i >= 0 {
