@@ -42,7 +42,7 @@ func newChangingOrigin(t testing.TB) *changingOrigin {
 	lives := []int{1, 2, 4, 10, 30, 600, 600, 600}
 	for i := range 200 {
 		s.items = append(s.items, changingItem{
-			path:           fmt.Sprintf("/item%03d.bin", i),
+			path:           fmt.Sprintf("/item%03d.jpg", i),
 			size:           4<<10 + int64(math.Exp(random.Float64()*math.Log(3<<20-4<<10))),
 			maxAge:         time.Duration(lives[i%len(lives)]) * time.Second,
 			changeInterval: time.Duration(3000+random.IntN(27000)) * time.Millisecond,
@@ -63,7 +63,7 @@ func (it *changingItem) content(version int, from, to int64) []byte {
 
 func (s *changingOrigin) serve(w http.ResponseWriter, r *http.Request) {
 	var n int
-	if _, err := fmt.Sscanf(r.URL.Path, "/item%d.bin", &n); err != nil || n >= len(s.items) {
+	if _, err := fmt.Sscanf(r.URL.Path, "/item%d.jpg", &n); err != nil || n >= len(s.items) {
 		http.NotFound(w, r)
 		return
 	}

@@ -18,17 +18,22 @@ import (
 )
 
 // Uncacheable responses are not serialized. The first five concurrent requests may wait for one response header to
-// learn that; after it, requests reach the origin in parallel. That response was made for the edge, and is discarded.
+// learn that; after it, requests reach the origin in parallel.
 func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	t.Parallel()
+	checkNotQueued(t, "/n.bin", 0)
+	checkNotQueued(t, "/n.jpg", 1) // the first response was made for the edge
+}
+
+func checkNotQueued(t *testing.T, path string, discarded int64) {
 	var number atomic.Int64
-	others, again := newBarrier(5), newBarrier(5)
+	others, again := newBarrier(4+discarded), newBarrier(5)
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		n, met := number.Add(1), true
 		switch {
 		case n == 1:
 			<-time.After(300 * time.Millisecond) // lets the other requests arrive
-		case n <= 6:
+		case n <= 5+discarded:
 			met = others()
 		default:
 			met = again()
@@ -43,7 +48,7 @@ func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	theirs := map[string]bool{}
 	f := func(what string, target string) {
 		t.Helper()
-		responses := concurrently(5, func() response { return e.get(t.Context(), "/n.bin") })
+		responses := concurrently(5, func() response { return e.get(t.Context(), path) })
 		logLatencies(t, what, target, responses, lastByte)
 		for _, a := range responses {
 			if a.err != nil || a.status != http.StatusOK || theirs[string(a.body)] {
@@ -54,7 +59,7 @@ func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	}
 	f("five on no-store", "600 ms")
 	f("and again", "not queued")
-	origin.WantRequests(t, "/n.bin", 11)
+	origin.WantRequests(t, path, 10+int(discarded))
 }
 
 // newBarrier returns a function that blocks until n goroutines have called it. It returns false on a timeout.
@@ -181,8 +186,8 @@ func TestTrackingParametersAreIgnored(t *testing.T) {
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	f := func(query, want string, requests int) {
 		t.Helper()
-		e.get(t.Context(), "/q.bin?"+query).want(t, query, http.StatusOK, []byte(want))
-		origin.WantRequests(t, "/q.bin", requests)
+		e.get(t.Context(), "/q.jpg?"+query).want(t, query, http.StatusOK, []byte(want))
+		origin.WantRequests(t, "/q.jpg", requests)
 	}
 	f("b=2&a=1", "b=2&a=1", 1)
 	f("b=2&a=1", "b=2&a=1", 1)

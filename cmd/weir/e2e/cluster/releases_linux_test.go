@@ -90,7 +90,7 @@ func TestMixedClusterRequiringTLS(t *testing.T) {
 	older := harness.NeedRelease(t, 2)
 	edges := newMixedCluster(t, []string{older, harness.Binary(t)}, "-cluster.require-tls")
 	for i := range mixedPaths {
-		if path := fmt.Sprint("/movie/", i); edges[0].get(path) == edges[1].get(path) {
+		if path := fmt.Sprint("/movie/", i, ".mp4"); edges[0].get(path) == edges[1].get(path) {
 			t.Errorf("both edges have the same fill of %s", path)
 		}
 	}
@@ -242,7 +242,7 @@ func checkTSSegments(t testing.TB, e *mixedEdge) {
 func checkOneFill(t testing.TB, edges []*mixedEdge) {
 	t.Helper()
 	for i := range mixedPaths {
-		path := fmt.Sprint("/movie/", i)
+		path := fmt.Sprint("/movie/", i, ".mp4")
 		for _, e := range append(edges, edges...) {
 			if got, want := e.get(path), path+" for the 1. time"; got != want {
 				t.Errorf("%s gives %q, want %q", e.name, got, want)

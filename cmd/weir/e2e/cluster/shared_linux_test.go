@@ -183,7 +183,7 @@ func TestNewOwnerFillsFromPreviousOwner(t *testing.T) {
 	a := startPod(t, "a", nil, "-origin", origin.URL)
 	const objects = 40
 	for i := range objects {
-		a.play(fmt.Sprint("/movie/", i))
+		a.play(fmt.Sprint("/movie/", i, ".mp4"))
 	}
 	b := startPod(t, "b", a, "-origin", origin.URL)
 	next := 0
@@ -191,7 +191,7 @@ func TestNewOwnerFillsFromPreviousOwner(t *testing.T) {
 		if status, _ := json.Marshal(b.Peers.Status()); strings.Contains(string(status), "edges_passed_over") {
 			return false
 		}
-		path, before := fmt.Sprint("/movie/", next%objects), files.requests.Load()
+		path, before := fmt.Sprint("/movie/", next%objects, ".mp4"), files.requests.Load()
 		next++
 		_, isOwner := b.Peers.Owner("cache:" + path)
 		return next <= objects && isOwner && b.play(path) == http.StatusOK && files.requests.Load() == before
