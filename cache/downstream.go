@@ -19,6 +19,8 @@ type cachingDecision struct {
 	isGranted bool // the origin has served it for a cookie or another request header
 	isError   bool // the front chooses a missing lifetime
 
+	isAuthorizedPage bool // see the method of viewerRequest
+
 	isLive  bool          // it is a live manifest, or an error in its place
 	liveTTL time.Duration // 0 if it is not cached
 
@@ -41,7 +43,11 @@ func (d cachingDecision) apply(h http.Header) {
 		delete(h, "Age")
 		delete(h, "Date")
 	}
-	if d.isGranted && !rules.IsPublic(h) {
+	switch {
+	case !d.isGranted || rules.IsPublic(h):
+	case d.isAuthorizedPage: // nginx ignores Authorization, but not Vary
+		h["Vary"] = append(slices.Clip(h["Vary"]), "Authorization")
+	default:
 		cachecontrol.MarkPrivate(h)
 	}
 }
@@ -83,12 +89,33 @@ func (v *viewerRequest) decisionOnUncached(res *http.Response) (d cachingDecisio
 	}
 	if !v.options.isBypassed {
 		d.isGranted = v.isGranted || v.claim == nil && v.fillRequest().HasGrant(v.own != nil || v.isPresumedPrivate())
+		d.isAuthorizedPage = v.isAuthorizedPage(res.Header)
 	}
 	if media.Classify(v.req.URL.Path, res.Header).IsManifest() {
 		info, _ := v.peekManifest(res)
 		d.isLive = info == nil || info.Class.IsLive()
 	}
 	return d
+}
+
+// isAuthorizedPage reports whether RFC 9111 §3.5 already keeps a response out of shared caches, and it is neither media
+// nor a key. The application's Cache-Control then stays as it is.
+func (v *viewerRequest) isAuthorizedPage(response http.Header) bool {
+	if v.document == notDocument || v.req.Header["Authorization"] == nil || v.options.credentials != nil {
+		return false
+	}
+	for name := range v.req.Header {
+		if name != "Authorization" && sharing.IsCredential(name) {
+			return false
+		}
+	}
+	for name := range response {
+		if cachecontrol.IsForSharedCaches(name) {
+			return false
+		}
+	}
+	return media.Classify(v.req.URL.Path, response) == media.Other && !v.options.setsCacheControl &&
+		!cachecontrol.Has(response, "must-revalidate")
 }
 
 // setCachingHeaders applies a decision for this client. Edges check their own viewers and need the true age, and a peer

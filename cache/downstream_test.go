@@ -51,6 +51,30 @@ func TestGrantedResponsesArePrivate(t *testing.T) {
 	}
 }
 
+func TestAuthorizedPageKeepsItsCacheControl(t *testing.T) {
+	for _, c := range []struct {
+		target            string
+		request, response []string
+		isKept            bool
+	}{
+		{"/page", nil, nil, true},
+		{"/page", []string{"Cookie", "id=a"}, nil, false},
+		{"/page", nil, []string{"Cache-Control", "must-revalidate"}, false},
+		{"/page", nil, []string{"Cdn-Cache-Control", "max-age=60"}, false},
+		{"/film", nil, []string{"Content-Type", "video/mp4"}, false},
+		{"/1.key", nil, nil, false},
+	} {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, newCheckingOrigin(append([]string{"Cache-Control", "max-age=60"}, c.response...)...).serve)
+			h := r.get(c.target, append(c.request, "Authorization", "good")...).Header
+			isKept := h.Get("Cache-Control") == "max-age=60" && slices.Contains(h["Vary"], "Authorization")
+			if isKept != c.isKept || cachecontrol.Has(h, "private") == c.isKept {
+				t.Errorf("%v: got %v", c, h)
+			}
+		})
+	}
+}
+
 func TestLiveManifestStatesItsLifetime(t *testing.T) {
 	for _, c := range []struct{ text, rules, want string }{
 		{ruleLivePlaylist, "", "max-age=2"},
