@@ -121,6 +121,10 @@ func readsOlderACMEDirectory(t *testing.T, older string) {
 		return p, cert
 	}
 	p, issued := start(older, host+":14000")
+	proxytest.WaitFor(t, "the certificate's file", func() bool { // an edge serves it before it has stored it
+		_, err := os.Stat(filepath.Join(dir, "kept", "edge.example.org"))
+		return err == nil
+	})
 	p.Kill()
 	for _, name := range []string{"edge.example.org2596996162", "acme_account+key4039455774"} {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, "kept", name), []byte("key"), 0o600))
