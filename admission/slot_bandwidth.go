@@ -145,3 +145,74 @@ func (m *bitrateMeter) rate() proxy.BitRate {
 	slices.Sort(last[:n])
 	return last[(n*95+99)/100-1]
 }
+
+// correctEstimate replaces the estimated bandwidth reserved for a slot with the stream's declared bitrate. The total
+// may then exceed the bandwidth limit. In that case this viewer stays, and new viewers are refused.
+func (st *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if !p.released && p.estimated && rate > 0 {
+		st.reserve(p, rate)
+	}
+}
+
+// reserve sets the bandwidth reserved for a slot. st.mu must be held.
+func (st *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
+	if p.isCounted {
+		st.reserved += rate - p.reserved
+	}
+	p.reserved, p.estimated = rate, false
+}
+
+// checkBandwidth returns a refusal if a reservation cannot change from prev to next. When the limit is used up, it
+// refuses even a viewer whose bitrate is still unknown. st.mu must be held.
+func (st *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
+	limit := st.bandwidthLimit(class)
+	if limit == 0 {
+		return nil
+	}
+	others := max(st.reserved, st.egress) - prev + st.remote.need
+	if others >= limit || others+next > limit {
+		return refuseAtLimit(proxy.NoBandwidth, "bandwidth limit reached (-admission.bandwidth)")
+	}
+	return nil
+}
+
+// bandwidthLimit returns the bandwidth that a class may use, or 0 if there is no limit.
+func (st *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
+	return proxy.BitRate(st.o.Classes.share(class, int64(st.o.Bandwidth)))
+}
+
+// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. st.mu
+// must be held.
+func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
+	if rate > 0 {
+		return rate
+	}
+	if s := st.streams[stream]; s != nil && s.rate > 0 {
+		return s.rate
+	}
+	return st.o.Assume
+}
+
+// declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
+// refusal if that would exceed the bandwidth limit.
+func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	declared := withOverhead(rate)
+	rate = st.estimateRate(p.stream, declared)
+	if p.released || p.meter.n > 0 { // a measurement takes precedence
+		return nil
+	}
+	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil && !p.hasMoved {
+		return err
+	}
+	st.reserve(p, rate)
+	p.estimated = declared == 0
+	st.notify()
+	return nil
+}
+
+// withOverhead adds 10% for packet and container overhead to a media bitrate.
+func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }

@@ -92,24 +92,6 @@ func (st *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated b
 	return p, p.estimated
 }
 
-// correctEstimate replaces the estimated bandwidth reserved for a slot with the stream's declared bitrate. The total
-// may then exceed the bandwidth limit. In that case this viewer stays, and new viewers are refused.
-func (st *viewerSlotTable) correctEstimate(p *viewerSlot, rate proxy.BitRate) {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	if !p.released && p.estimated && rate > 0 {
-		st.reserve(p, rate)
-	}
-}
-
-// reserve sets the bandwidth reserved for a slot. st.mu must be held.
-func (st *viewerSlotTable) reserve(p *viewerSlot, rate proxy.BitRate) {
-	if p.isCounted {
-		st.reserved += rate - p.reserved
-	}
-	p.reserved, p.estimated = rate, false
-}
-
 // admit returns the viewer's existing slot, or takes a new one.
 func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now time.Time) (*viewerSlot, error) {
 	st.mu.Lock()
@@ -158,21 +140,6 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 	return st.checkNew(id.client)
 }
 
-// heldFolder returns the folder of a slot that an HTTP viewer holds at any edge, and that covers a file, or else "".
-func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	for _, k.stream = range [...]string{f.Referrer.Folder, f.Folder} { // a slot from before the manifest must expire
-		if st.http[k] != nil || st.isInRoster(k) {
-			return k.stream
-		}
-	}
-	if p := st.lastPlayed[k.addr]; f.IsShared && p != nil && p.key == (httpSlotKey{k.addr, k.subject, p.key.stream, 0}) {
-		return p.key.stream
-	}
-	return ""
-}
-
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
 func (st *viewerSlotTable) isPlaying(k httpSlotKey) bool {
 	st.mu.Lock()
@@ -210,41 +177,8 @@ func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	return st.checkBandwidth(id.class, 0, st.requestRate(id))
 }
 
-func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
-	viewers := st.otherViewers[id.stream]
-	for _, path := range id.streams() {
-		viewers += st.clusterCount(countByStream, path)
-	}
-	if id.playlist && id.top == "" { // a new multivariant playlist may join the titles of its folder
-		viewers = max(viewers, st.folderViewers[id.stream])
-	}
-	if isAtLimit(viewers, int(st.o.Classes.share(id.class, int64(st.o.PerStream)))) {
-		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
-	}
-	return nil
-}
-
 // isAtLimit reports whether n has reached limit. A limit of 0 means none.
 func isAtLimit(n, limit int) bool { return limit > 0 && n >= limit }
-
-// checkBandwidth returns a refusal if a reservation cannot change from prev to next. When the limit is used up, it
-// refuses even a viewer whose bitrate is still unknown. st.mu must be held.
-func (st *viewerSlotTable) checkBandwidth(class string, prev, next proxy.BitRate) error {
-	limit := st.bandwidthLimit(class)
-	if limit == 0 {
-		return nil
-	}
-	others := max(st.reserved, st.egress) - prev + st.remote.need
-	if others >= limit || others+next > limit {
-		return refuseAtLimit(proxy.NoBandwidth, "bandwidth limit reached (-admission.bandwidth)")
-	}
-	return nil
-}
-
-// bandwidthLimit returns the bandwidth that a class may use, or 0 if there is no limit.
-func (st *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
-	return proxy.BitRate(st.o.Classes.share(class, int64(st.o.Bandwidth)))
-}
 
 // streamViewers returns the number of local viewers of a stream. st.mu must be held.
 func (st *viewerSlotTable) streamViewers(stream string) int {
@@ -252,18 +186,6 @@ func (st *viewerSlotTable) streamViewers(stream string) int {
 		return s.viewers
 	}
 	return 0
-}
-
-// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. st.mu
-// must be held.
-func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
-	if rate > 0 {
-		return rate
-	}
-	if s := st.streams[stream]; s != nil && s.rate > 0 {
-		return s.rate
-	}
-	return st.o.Assume
 }
 
 // add creates a slot. It clones the strings that it keeps, which would otherwise pin the whole request in memory. st.mu
@@ -382,28 +304,6 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 		p.unlink()
 	}
 }
-
-// declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
-// refusal if that would exceed the bandwidth limit.
-func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
-	st.mu.Lock()
-	defer st.mu.Unlock()
-	declared := withOverhead(rate)
-	rate = st.estimateRate(p.stream, declared)
-	if p.released || p.meter.n > 0 { // a measurement takes precedence
-		return nil
-	}
-	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil && !p.hasMoved {
-		return err
-	}
-	st.reserve(p, rate)
-	p.estimated = declared == 0
-	st.notify()
-	return nil
-}
-
-// withOverhead adds 10% for packet and container overhead to a media bitrate.
-func withOverhead(rate proxy.BitRate) proxy.BitRate { return rate + rate/10 }
 
 // Idle HTTP slots form a circular list through viewerSlotTable.idle, most recently used first. The methods below
 // require the table's mutex, except for endRequest.

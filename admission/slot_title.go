@@ -5,6 +5,9 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"weir/proxy"
+	"weir/proxy/manifest"
 )
 
 // A client has one slot for all streams in a folder, because an edge that lacks their multivariant playlist cannot tell
@@ -111,4 +114,33 @@ func (st *viewerSlotTable) followRenames() {
 			st.setTitle(p, f.Title)
 		}
 	}
+}
+
+// heldFolder returns the folder of a slot that an HTTP viewer holds at any edge, and that covers a file, or else "".
+func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, k.stream = range [...]string{f.Referrer.Folder, f.Folder} { // a slot from before the manifest must expire
+		if st.http[k] != nil || st.isInRoster(k) {
+			return k.stream
+		}
+	}
+	if p := st.lastPlayed[k.addr]; f.IsShared && p != nil && p.key == (httpSlotKey{k.addr, k.subject, p.key.stream, 0}) {
+		return p.key.stream
+	}
+	return ""
+}
+
+func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
+	viewers := st.otherViewers[id.stream]
+	for _, path := range id.streams() {
+		viewers += st.clusterCount(countByStream, path)
+	}
+	if id.playlist && id.top == "" { // a new multivariant playlist may join the titles of its folder
+		viewers = max(viewers, st.folderViewers[id.stream])
+	}
+	if isAtLimit(viewers, int(st.o.Classes.share(id.class, int64(st.o.PerStream)))) {
+		return refuseAtLimit(proxy.Full, "per-stream viewer limit reached (-admission.per-stream)")
+	}
+	return nil
 }
