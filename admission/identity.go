@@ -26,6 +26,9 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	id.download, id.playlist = !k.IsManifest() && !k.IsStreamResource(), k.IsManifest()
 	f := g.streams.Lookup(v.Path)
 	id.rate = withOverhead(f.PeakRate)
+	if id.rate == 0 && f.Manifest == f.Top { // an alternative rendition is only a part of what its viewer plays
+		id.rate = withOverhead(f.Rate)
+	}
 	if r := &v.Route; r.Exists && r.Kind != proxy.RouteVOD { // a VOD pattern may also match an origin's folders
 		id.key.stream, id.stream = r.Stream, r.Stream
 		if r.Query != "" {

@@ -152,3 +152,19 @@ func TestViewerCannotReturnToAFullChannel(t *testing.T) {
 		wantFull(t, e.play(1, "/hls/a"))
 	})
 }
+
+func TestObservedRateStandsInForADeclaredOne(t *testing.T) {
+	g := newTestGate(t)
+	g.streams.Add("/b/master.m3u8", []byte("#EXTM3U\n#EXT-X-MEDIA:TYPE=AUDIO,URI=\"en.m3u8\"\n"+
+		"#EXT-X-STREAM-INF:BANDWIDTH=3000000\nhi.m3u8\n"))
+	for name, want := range map[string]proxy.BitRate{"/a/cam": 1e6, "/b/hi": 3e6, "/b/en": 0} {
+		text, files := flatOrigin(name + ".m3u8")
+		g.streams.Add(name+".m3u8", []byte(text))
+		g.streams.Observe(files[0], 250_000)
+		for _, path := range []string{name + ".m3u8", files[0]} {
+			if got := g.identify(proxytest.NewViewer("http", path, 1)).rate; got != withOverhead(want) {
+				t.Errorf("%s: got %v, want %v", path, got, withOverhead(want))
+			}
+		}
+	}
+}

@@ -156,6 +156,8 @@ func (x *Index) Lookup(name string) File {
 	}
 	if r := listed.rendition; r != nil {
 		f.Rendition, f.Rate = r.name, cmp.Or(r.declared, m.rate, r.observed)
+	} else if f.Rate == 0 && len(m.renditions) == 1 {
+		f.Rate = m.renditions[0].observed
 	}
 	top, outermost := x.topOf(m)
 	f.Top, f.Stream = top, x.streamOf(top, true, 0)
