@@ -113,12 +113,28 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		if !slices.Contains(excluded, p.Name) {
 			c = a.checkPart(p)
 		}
+		if slices.Contains(excluded, overloadCheck) && isOverloadAlone(c.err) {
+			c.State = stateDegraded
+		}
 		all = append(all, c)
 		if c.State == stateFailed {
 			failures = append(failures, partError{c.err, p.Name})
 		}
 	}
 	return all, errors.Join(failures...)
+}
+
+// overloadCheck is the name that excludes overload. Excluding all of admission control would also hide a drain through
+// the admin API, and missing JWT keys.
+const overloadCheck = "overload"
+
+// isOverloadAlone reports whether err, and each error that it joins, is a refusal for overload.
+func isOverloadAlone(err error) bool {
+	if joined, ok := err.(interface{ Unwrap() []error }); ok {
+		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !isOverloadAlone(err) })
+	}
+	r, ok := errors.AsType[*proxy.Refusal](err)
+	return ok && r.Reason == proxy.Overloaded
 }
 
 // A partError lets the health checks on other ports exclude a part.
@@ -147,15 +163,15 @@ func (a *Admin) readyz(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Query().Has("verbose") {
 		refused, _ := a.auth.authorize(r)
 		body = a.verbose(all, refused == 0)
-		if unknown := slices.DeleteFunc(excluded, a.hasPart); len(unknown) > 0 {
+		if unknown := slices.DeleteFunc(excluded, a.hasCheck); len(unknown) > 0 {
 			body += fmt.Sprintf("warning: no check to exclude is named %q\n", unknown)
 		}
 	}
 	writeText(w, code, body)
 }
 
-func (a *Admin) hasPart(name string) bool {
-	return slices.ContainsFunc(a.conf.Parts, func(p NamedPart) bool { return p.Name == name })
+func (a *Admin) hasCheck(name string) bool {
+	return name == overloadCheck || slices.ContainsFunc(a.conf.Parts, func(p NamedPart) bool { return p.Name == name })
 }
 
 func (a *Admin) verbose(all []readinessResult, reveal bool) string {

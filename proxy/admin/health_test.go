@@ -54,6 +54,22 @@ func TestReadyExcludesChecks(t *testing.T) {
 	f("exclude=a&exclude=b&exclude=draining", 503, "not ready\n")
 }
 
+func TestReadyExcludesOverloadAlone(t *testing.T) {
+	f := func(query string, code int, errs ...error) {
+		t.Helper()
+		a := start(t, Options{}, config(NamedPart{"admission", fakePart{ready: errors.Join(errs...)}}))
+		got := request(t, "GET", a.Addr().String(), "/readyz?verbose&"+query, "")
+		if got.code != code || strings.Contains(got.body, "warning") {
+			t.Errorf("%s, %v: %d %q, want %d", query, errs, got.code, got.body, code)
+		}
+	}
+	overloaded := &proxy.Refusal{Reason: proxy.Overloaded}
+	f("", 503, overloaded)
+	f("exclude=overload", 200, overloaded)
+	f("exclude=overload", 503, errDraining)
+	f("exclude=overload", 503, overloaded, errors.New("no keys"))
+}
+
 func TestDrain(t *testing.T) {
 	a := start(t, Options{}, config(NamedPart{"splitter", fakePart{}}))
 	get200(t, a, "/readyz")

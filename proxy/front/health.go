@@ -32,7 +32,7 @@ func (f *Front) healthRefusal(c *conn, query url.Values) *proxy.Refusal {
 		return nil
 	}
 	switch err := joinFailures(f.readiness(), query["exclude"]); {
-	case err == nil:
+	case err == nil, isOverloadAlone(err) && slices.Contains(query["exclude"], "overload"):
 		return nil
 	case isOverloadAlone(err):
 		return &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: time.Second}

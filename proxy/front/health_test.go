@@ -62,6 +62,16 @@ func TestHealthChecksAgree(t *testing.T) {
 	}
 }
 
+func TestHealthCheckExcludesOverloadAlone(t *testing.T) {
+	t.Parallel()
+	for want, err := range map[int]error{200: errOverloaded, 503: errors.Join(errOverloaded, errNoOrigin)} {
+		d := startFront(t, fakeHandler{}, func(c *Config) { c.Ready = func() error { return err } })
+		if res, _ := d.sendHTTP(t, httpRequest("GET "+readyPath+"?exclude=overload")).readHTTP(); res.StatusCode != want {
+			t.Errorf("%v: %d, want %d", err, res.StatusCode, want)
+		}
+	}
+}
+
 // The request is that of every release's health check of an -origin.
 func TestLowerTierIsNotToldOfOverload(t *testing.T) {
 	t.Parallel()
