@@ -42,6 +42,9 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	echo := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Set-Cookie", r.Header.Get("Cookie"))
 		w.Header().Set("Location", r.URL.RequestURI())
+		if strings.HasSuffix(r.URL.Path, "/full") {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		}
 	}))
 	t.Cleanup(echo.Close)
 	s := &balancedEdges{
@@ -136,26 +139,33 @@ func (s *balancedEdges) checkHTTP(t *testing.T) {
 	}
 }
 
-// checkStreamAffinity checks that all files of a stream come from one edge, and that both edges get streams. It uses
-// files that do not exist, and tells the edges apart by their Via headers.
-func (s *balancedEdges) checkStreamAffinity(t *testing.T) {
+// edgeOf returns the Via header of the edge that relays a client's request, which need not succeed.
+func (s *balancedEdges) edgeOf(t *testing.T, client *http.Client, path string) string {
 	t.Helper()
-	edgeOf := func(path string) string {
-		res, err := http.Post("http://"+s.http+path, "", nil) // relayed, whatever its name is
-		proxytest.Must(t, err)
-		res.Body.Close()
-		return res.Header.Get("Via")
-	}
+	res, err := client.Post("http://"+s.http+path, "", nil) // relayed, whatever its name is
+	proxytest.Must(t, err)
+	res.Body.Close()
+	return res.Header.Get("Via")
+}
+
+// checkViewerAffinity checks that the viewers of one stream reach both edges, and that each stays at its edge, also
+// after responses with status 503.
+func (s *balancedEdges) checkViewerAffinity(t *testing.T) {
+	t.Helper()
 	edges := map[string]bool{}
 	for i := 0; i < 4 || len(edges) < 2; i++ {
-		dir := fmt.Sprintf("/cam/%d/", i)
-		want := edgeOf(dir + "index.m3u8")
-		if edges[want] = true; want == "" || i == 100 {
-			t.Fatalf("%d streams are at the edges %v", i+1, edges)
+		client := &http.Client{Transport: &http.Transport{DialContext: dialFromNewAddress(), DisableKeepAlives: true}}
+		want := s.edgeOf(t, client, "/cam/index.m3u8")
+		edges[want] = true
+		if want == "" || i == 100 {
+			t.Fatalf("%d viewers are at the edges %v", i+1, edges)
 		}
-		for _, name := range []string{"weir_low.m3u8?_HLS_msn=3", "init.mp4", "1.m4s?token=a/b", "manifest.mpd"} {
-			if got := edgeOf(dir + name); got != want {
-				t.Errorf("%s comes from %q, and its playlist from %q", dir+name, got, want)
+		for range 12 {
+			s.edgeOf(t, client, "/echo/full")
+		}
+		for _, name := range []string{"weir_low.m3u8?_HLS_msn=3", "720p/init.mp4", "1.m4s?token=a/b", "manifest.mpd"} {
+			if got := s.edgeOf(t, client, "/cam/"+name); got != want {
+				t.Errorf("%s comes from %q, and its playlist from %q", name, got, want)
 			}
 		}
 	}
@@ -213,9 +223,7 @@ func (s *balancedEdges) checkWebSocket(t *testing.T) {
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "haproxy", "haproxy")
-	// A busy machine may take over a second to respond. A failing check takes the whole timeout, and two are needed.
-	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout check 1s", "timeout check 5s", "timeout connect 1s",
-		"timeout connect 1m")
+	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout connect 1s", "timeout connect 1m") // for a busy machine
 	replace(t, s.config, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http)
 	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", s.config))
 	t.Cleanup(s.balancer.Kill) // HAProxy ignores SIGINT when a shell runs the tests in the background
@@ -223,7 +231,7 @@ func TestHAProxy(t *testing.T) {
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
-	s.checkStreamAffinity(t)
+	s.checkViewerAffinity(t)
 	s.edges[0].Signal(syscall.SIGTERM)
 	// This takes two failed checks, one second apart.
 	for _, listener := range []string{"rtsp", "http"} {
@@ -283,7 +291,7 @@ func TestNginx(t *testing.T) {
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
-	s.checkStreamAffinity(t)
+	s.checkViewerAffinity(t)
 	s.edges[0].Signal(syscall.SIGTERM)
 	proxytest.WaitFor(t, "edge stops accepting", func() bool { return isRefusing(s.edges[0].rtsp) })
 	s.checkDrain(t, a)

@@ -101,3 +101,18 @@ func flattenYAML(t *testing.T, file string, into map[string][]string) {
 		t.Fatalf("%s: %v", file, err)
 	}
 }
+
+// A check that failed for overload would move the HLS viewers of a full edge.
+func TestHTTPChecksExcludeOverload(t *testing.T) {
+	for file, check := range map[string]string{"haproxy/haproxy.cfg": "http-check send", "chart/values.yaml": "exclude:"} {
+		text, err := os.ReadFile(file)
+		if err != nil || !strings.Contains(string(text), check) {
+			t.Fatalf("%s has no %q: %v", file, check, err)
+		}
+		for line := range strings.Lines(string(text)) {
+			if strings.Contains(line, check) && !strings.Contains(line, "overload") {
+				t.Errorf("%s: %s", file, line)
+			}
+		}
+	}
+}

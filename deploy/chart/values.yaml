@@ -54,10 +54,10 @@ rollout:
   maxSurge: 25% # of a Deployment without hostNetwork; otherwise one pod is replaced at a time
   minReadySeconds: 5
 
-# Checks that do not count for readiness. Without this one, an outage of the origins would leave the Service without
-# endpoints, although the pods can serve from their caches.
+# Checks that do not count for readiness. An outage of the origins would otherwise leave the Service without endpoints,
+# although the pods can serve from their caches. Overload would move a pod's HLS viewers, and overload the next pod.
 readiness:
-  exclude: [passthrough]
+  exclude: [passthrough, overload]
 
 # Makes the workload a StatefulSet, in which each pod has a volume for -cache.dir.
 diskCache:

@@ -164,13 +164,13 @@ spec:
           livenessProbe:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 10
-            timeoutSeconds: 5
+            timeoutSeconds: 10
           readinessProbe:
             httpGet:
               path: /readyz{{ with .Values.readiness.exclude }}?exclude={{ join "&exclude=" . }}{{ end }}
               port: admin
             periodSeconds: 2
-            timeoutSeconds: 3
+            timeoutSeconds: 10
           {{- if $drain.preStopSeconds }}
           lifecycle:
             preStop: {sleep: {seconds: {{ $drain.preStopSeconds }}}}
