@@ -77,6 +77,7 @@ type Index struct {
 // An entry is a manifest that has been read, or that another one lists.
 type entry struct {
 	path, parent   string // parent is the multivariant playlist, if any
+	firstID        string // see listing.firstID
 	version        uint64
 	isLive, isDASH bool
 	target         time.Duration
@@ -116,7 +117,7 @@ func (f folder) hasSeveralStreams() bool { return f.unnamed == 0 && max(f.playli
 // add counts a manifest n times.
 func (f *folder) add(name string, n int32) {
 	switch {
-	case IsUnnamed(name):
+	case IsUnnamed(name), strings.Contains(name, "/chunklist_w"): // Wowza has one for each viewer
 		f.unnamed += n
 	case playlist.Of(name) == playlist.MPD:
 		f.mpds += n
@@ -161,6 +162,9 @@ func (x *Index) Lookup(name string) File {
 	}
 	top, outermost := x.topOf(m)
 	f.Top, f.Stream = top, x.streamOf(top, true, 0)
+	if strings.Contains(m.path, anySession) && !strings.HasPrefix(m.path, f.Title) {
+		f.Top, f.Title = "", f.Folder // only the session says which of the folder's streams it is
+	}
 	f.Referrer = f.Stream
 	if outermost != top {
 		f.Referrer = x.streamOf(outermost, true, 0)

@@ -109,6 +109,10 @@ func TestTitles(t *testing.T) {
 			},
 			map[string]string{"/a": "/a/all.m3u8 /a/mobile.m3u8 /a/hi.m3u8 /a/lo1.ts /a/x.mpd /a/audio/de/1.m4s"},
 		},
+		"Wowza after a restart": {
+			[]string{"/a/chunklist_w1234.m3u8", segments("media_w1234_1.ts")},
+			map[string]string{"/a": "/a/chunklist_w1234.m3u8 /a/chunklist_w5678.m3u8 /a/media_w1234_1.ts"},
+		},
 		"dated": {
 			[]string{"/a/i.m3u8", segments("2027/01/02/03/04/58-02000.ts", "2027/01/02/03/05/00-02000.ts")},
 			map[string]string{"/a": "/a/2027/01/02/03/04/58-02000.ts /a/2027/01/02/03/05/00-02000.ts"},
@@ -202,6 +206,42 @@ func TestViewersAddNoEntries(t *testing.T) {
 				t.Errorf("%v: got %+v", c, f)
 			}
 			sizes[x.weight+x.subfolders.Len()] = true
+		}
+		if len(sizes) != 1 {
+			t.Errorf("%v: the sizes were %v", c, sizes)
+		}
+	}
+}
+
+func TestSessionsBelowNamedPlaylists(t *testing.T) {
+	for _, c := range []struct{ channels, variant, title string }{
+		{"news", "v_wSESSION.m3u8", "/h"},
+		{"news", "5f0c-SESSION-77ab/v.m3u8", "/h"},
+		{"news sport", "CHANNEL_wSESSION.m3u8", "/h/CHANNEL"},
+		{"news sport", "5f0c-SESSION-77ab/v.m3u8", "/h"},
+		{"news sport", "5f0c-1234-77ab-CHANNEL/v.m3u8", "/h/CHANNEL"}, // an ID that is no session
+	} {
+		x, peer, channels, sizes := NewIndex(), NewIndex(), strings.Fields(c.channels), map[int]bool{}
+		x.OnLink = func(l Link) { peer.AddLink(l) }
+		for viewer := range 20 {
+			channel := channels[viewer%len(channels)]
+			expand := strings.NewReplacer("SESSION", fmt.Sprint(1_000_000+viewer), "CHANNEL", channel).Replace
+			top, variant := expand("/h/CHANNEL.m3u8"), expand("/h/"+c.variant)
+			x.Add(top, []byte(variants(variant)))
+			for _, edge := range []*Index{x, peer} {
+				edge.Add(variant, []byte(numbered(TrimExt(variant)+"_%d.ts", 1, 3)))
+				f := edge.Lookup(TrimExt(variant) + "_2.ts")
+				if viewer >= len(channels) && (f.Title != expand(c.title) || !f.IsLive) {
+					t.Errorf("%v: got %+v", c, f)
+				}
+			}
+			if viewer < 2*len(channels) {
+				continue
+			}
+			sizes[x.weight+x.subfolders.Len()+peer.weight] = true
+			if got := x.Lookup(top).Title; len(channels) > 1 && got != TrimExt(top) {
+				t.Errorf("%v: %s is of %s", c, top, got)
+			}
 		}
 		if len(sizes) != 1 {
 			t.Errorf("%v: the sizes were %v", c, sizes)

@@ -23,7 +23,9 @@ func (x *Index) Add(name string, text []byte) {
 	x.mu.Lock()
 	m, listed := x.find(name)
 	isKnown := m != nil && m.version == l.version
-	if m != nil && listed.rendition == nil && m.path != name {
+	if m != nil && m.path == name {
+		l.firstID = m.firstID
+	} else if m != nil && listed.rendition == nil {
 		l.session = sessionIn(name)
 	}
 	x.mu.Unlock()
@@ -41,12 +43,12 @@ func (x *Index) Add(name string, text []byte) {
 func (x *Index) apply(l *listing) (links []Link) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.hasSessions = x.hasSessions || l.session != ""
 	m := x.entryOf(l.withoutSession(l.path))
 	if m.version == 0 && m.parent == "" {
 		links = append(links, m.link())
 	}
-	m.version, m.rate = l.version, cmp.Or(l.rate, m.rate)
+	m.version, m.firstID, m.rate = l.version, l.firstID, cmp.Or(l.rate, m.rate)
+	x.weigh(m)
 	if f, ok := x.folders[folderOf(m.path)]; ok {
 		f.rate = max(f.rate, l.rate)
 		x.folders[folderOf(m.path)] = f
@@ -61,7 +63,8 @@ func (x *Index) apply(l *listing) (links []Link) {
 		variant := x.entryOf(v.name)
 		variant.rate = v.rate
 		// Two multivariant playlists in a folder that list the same variant are forms of one stream.
-		if v.rate > 0 && variant.parent != "" && folderOf(variant.parent) == folderOf(m.path) {
+		hasSibling := variant.parent != "" && folderOf(variant.parent) == folderOf(m.path)
+		if hasSibling && v.rate > 0 && l.session == "" {
 			links = x.linkPlaylist(links, m, variant.parent)
 		}
 		links = x.linkPlaylist(links, variant, m.path)
@@ -136,6 +139,7 @@ func (x *Index) entryOf(name string) *entry {
 	if !ok {
 		m = &entry{path: strings.Clone(name)}
 		x.manifests.Add(m.path, m)
+		x.hasSessions = x.hasSessions || strings.Contains(name, anySession)
 		x.count(m, 1)
 		x.weigh(m)
 	}
@@ -204,7 +208,7 @@ func (x *Index) unlist(m *entry, isOld func(listedFile) bool) {
 
 func (x *Index) weigh(m *entry) {
 	x.weight -= m.weight
-	m.weight = manifestWeight + len(m.path) + len(m.parent) + fileWeight*len(m.files)
+	m.weight = manifestWeight + len(m.path) + len(m.parent) + len(m.firstID) + fileWeight*len(m.files)
 	for _, r := range m.renditions {
 		m.weight += renditionWeight + len(r.name)
 	}

@@ -32,6 +32,7 @@ const (
 // A listing is what an Index takes from one version of a manifest.
 type listing struct {
 	path, session  string // session is the one in its path or in those of its variants, if any
+	firstID        string // what looked like a session in the variants of the first version
 	version        uint64
 	isLive, isDASH bool
 	target         time.Duration
@@ -72,13 +73,23 @@ func (l *listing) read(text []byte) bool {
 	return true
 }
 
+// findSession looks for a session in the paths of the variants. Below a named playlist, an ID may instead be that of one
+// of the folder's streams, so it must have been seen to change.
+func (l *listing) findSession(all []playlist.Variant) {
+	id := sessionIn(l.resolve(all[0].URI))
+	lacksID := func(v playlist.Variant) bool { return !strings.Contains(v.URI, id) }
+	if strings.Contains(l.path, id) || slices.ContainsFunc(all, lacksID) {
+		return
+	}
+	l.firstID = cmp.Or(l.firstID, strings.Clone(id))
+	if IsUnnamed(l.path) || id != l.firstID {
+		l.session = id
+	}
+}
+
 func (l *listing) readVariants(all []playlist.Variant) {
-	if len(all) > 0 && IsUnnamed(l.path) { // otherwise it may be the ID of one of the folder's streams
-		id := sessionIn(l.resolve(all[0].URI))
-		lacksID := func(v playlist.Variant) bool { return !strings.Contains(v.URI, id) }
-		if !strings.Contains(l.path, id) && !slices.ContainsFunc(all, lacksID) {
-			l.session = id
-		}
+	if len(all) > 0 {
+		l.findSession(all)
 	}
 	for _, v := range all {
 		l.rate = max(l.rate, proxy.BitRate(v.Bandwidth))
