@@ -65,13 +65,15 @@ type Index struct {
 	seed    maphash.Seed
 	renames atomic.Uint64
 
-	mu          sync.Mutex
-	manifests   simplelru.LRUCache[string, *entry]
-	subfolders  simplelru.LRUCache[string, string] // the folder above, whose manifest refers to it
-	folders     map[string]folder                  // those with outermost manifests
-	files       map[uint64]listedFile              // by the hash of a pattern
-	weight      int
-	hasSessions bool // a path has had anySession
+	mu         sync.Mutex
+	manifests  simplelru.LRUCache[string, *entry]
+	subfolders simplelru.LRUCache[string, string] // the folder above, whose manifest refers to it
+	folders    map[string]folder                  // those with outermost manifests
+	files      map[uint64]listedFile              // by the hash of a pattern
+	weight     int
+
+	// Unless a path has had anySession, or a listing a stem, lookups skip those patterns.
+	hasSessions, hasNumberedStems bool
 }
 
 // An entry is a manifest that has been read, or that another one lists.
@@ -184,7 +186,7 @@ func (x *Index) find(name string) (*entry, listedFile) {
 		return m, listedFile{}
 	}
 	for p := range patternsOf(name) {
-		if f, ok := x.files[x.hash(p)]; ok {
+		if f, ok := x.match(name, p); ok {
 			x.manifests.Get(f.manifest.path) // it is in use
 			return f.manifest, f
 		}
@@ -193,6 +195,19 @@ func (x *Index) find(name string) (*entry, listedFile) {
 		return nil, listedFile{}
 	}
 	return x.find(strings.Replace(name, sessionIn(name), anySession, 1))
+}
+
+// match returns the file for a pattern of name. The first digits of its number may be part of a listing.stem.
+func (x *Index) match(name string, p pattern) (listedFile, bool) {
+	f, ok := x.files[x.hash(p)]
+	if !x.hasNumberedStems || !p.endsInNumber() {
+		return f, ok
+	}
+	end := len(name) - len(p.after)
+	for start := end - 1; !ok && start > max(len(p.before), end-maxDigits); start-- {
+		f, ok = x.files[x.hash(pattern{name[:start], p.after, true})]
+	}
+	return f, ok
 }
 
 func (x *Index) hash(p pattern) uint64 {

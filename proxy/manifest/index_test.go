@@ -95,6 +95,22 @@ func TestTitles(t *testing.T) {
 				"/h/new": "/h/new.m3u8", "/h": "/h/a.jpg",
 			},
 		},
+		"ffmpeg's names": {
+			[]string{
+				"/v/ep1.m3u8", numbered("ep1%d.ts", 0, 10) + endList, "/v/ep2.m3u8", numbered("ep2%d.ts", 0, 200) + endList,
+				"/v/ep11.m3u8", numbered("ep11%d.ts", 0, 20) + endList,
+			},
+			map[string]string{
+				"/v/ep1": "/v/ep10.ts /v/ep11.ts", "/v/ep2": "/v/ep20.ts /v/ep2199.ts", "/v/ep11": "/v/ep110.ts /v/ep1119.ts",
+				"/v": "/v/ep30.ts",
+			},
+		},
+		"numbers that begin like their playlist": {
+			[]string{
+				"/v/1.m3u8", numbered("%d.ts", 10, 100) + endList, "/v/a1.m3u8", numbered("a%d-x.ts", 10, 5) + endList,
+			},
+			map[string]string{"/v/1": "/v/10.ts /v/55.ts /v/109.ts", "/v/a1": "/v/a12-x.ts"},
+		},
 		"flat ladders": {
 			[]string{
 				"/h/a.m3u8", variants("a_hi.m3u8", "a_lo/index.m3u8"), "/h/a_hi.m3u8", numbered("a_hi-%d.ts", 0, 20),

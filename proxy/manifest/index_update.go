@@ -43,6 +43,7 @@ func (x *Index) Add(name string, text []byte) {
 func (x *Index) apply(l *listing) (links []Link) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.hasNumberedStems = x.hasNumberedStems || l.stem != ""
 	m := x.entryOf(l.withoutSession(l.path))
 	if m.version == 0 && m.parent == "" {
 		links = append(links, m.link())

@@ -22,8 +22,9 @@ const (
 	maxEntries, maxFiles = 128, 1 << 14
 	// liveEdge is how many segments of a live playlist are known by their own path and duration.
 	liveEdge = 8
-	// maxNumbers is how many of the last numbers in a path may be that of its segment.
-	maxNumbers = 4
+	// maxNumbers is how many of the last numbers in a path may be that of its segment, and maxDigits how long that
+	// may be if it directly follows another.
+	maxNumbers, maxDigits = 4, 16
 
 	digits     = "0123456789"
 	anySession = "*"
@@ -33,6 +34,7 @@ const (
 type listing struct {
 	path, session  string // session is the one in its path or in those of its variants, if any
 	firstID        string // what looked like a session in the variants of the first version
+	stem           string // its path without the extension, if that ends in a digit and begins those of all segments
 	version        uint64
 	isLive, isDASH bool
 	target         time.Duration
@@ -107,6 +109,11 @@ func (l *listing) readSegments(h *playlist.HLS) {
 	}
 	parts := append(h.Parts, playlist.PartialSegment{URI: h.Hint})
 	l.addSeries(len(parts), func(i int) (string, time.Duration) { return parts[i].URI, h.PartTarget })
+	name := path.Base(TrimExt(l.path))
+	hasOtherName := func(s playlist.MediaSegment) bool { return !strings.HasPrefix(s.URI, name) }
+	if skipBack(name, true) < len(name) && !slices.ContainsFunc(h.Segments, hasOtherName) {
+		l.stem = TrimExt(l.path)
+	}
 	l.addSeries(len(h.Segments), func(i int) (string, time.Duration) { return h.Segments[i].URI, h.Segments[i].Length })
 	for i, s := range h.Segments {
 		if l.isLive && i >= len(h.Segments)-liveEdge {
@@ -152,6 +159,9 @@ func (l *listing) addSeries(n int, file func(i int) (uri string, duration time.D
 
 // add adds files to the last rendition.
 func (l *listing) add(p pattern, duration time.Duration) {
+	if p.endsInNumber() && p.before == strings.TrimRight(l.stem, digits) {
+		p.before = l.stem // ffmpeg names the segments of ep1.m3u8 ep10.ts, ep11.ts and so on
+	}
 	if p.before != "" && l.files < maxFiles {
 		l.renditions[len(l.renditions)-1].files[p] = duration
 		l.files++
@@ -229,6 +239,8 @@ func commonPattern(uri, other string) pattern {
 	}
 	return pattern{before: uri}
 }
+
+func (p pattern) endsInNumber() bool { return p.isNumbered && p.after == path.Ext(p.after) }
 
 func (p pattern) matches(uri string) bool {
 	uri, _, _ = strings.Cut(uri, "?")
