@@ -7,38 +7,34 @@
 package download
 
 import (
-	"hash/maphash"
 	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
 
-	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/hashlru"
 	"weir/proxy/playlist"
 )
 
-// maxMirrors limits the number of ranged downloads whose origin is remembered, at about 100 bytes each.
+// maxMirrors limits the number of ranged downloads whose origin is remembered, at about 150 bytes each.
 const maxMirrors = 16384
 
 // A Tracker remembers where downloads began, and resumes their bodies. It is safe for concurrent use.
 type Tracker struct {
 	Resumed atomic.Uint64 // response bodies resumed with a range request
 
-	log  *zap.Logger
-	seed maphash.Seed
+	log *zap.Logger
 
-	mu      sync.Mutex
-	mirrors simplelru.LRUCache[uint64, string] // name of the origin that serves a download
+	mu      sync.Mutex                             // serializes Record
+	mirrors *hashlru.Map[rangeDownloadKey, string] // name of the origin that serves a download
 }
 
 // NewTracker returns an empty Tracker.
 func NewTracker(log *zap.Logger) *Tracker {
-	t := &Tracker{log: log, seed: maphash.MakeSeed()}
-	t.mirrors, _ = simplelru.NewLRU[uint64, string](maxMirrors, nil) // fails only if the size is not positive
-	return t
+	return &Tracker{log: log, mirrors: hashlru.New[rangeDownloadKey, string](maxMirrors)}
 }
 
 // A rangeDownloadKey identifies a file that is being downloaded in ranges.
@@ -80,9 +76,7 @@ func (t *Tracker) MirrorOf(req *http.Request) string {
 	if !ok {
 		return ""
 	}
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	name, _ := t.mirrors.Get(maphash.Comparable(t.seed, r))
+	name, _ := t.mirrors.Get(r)
 	return name
 }
 
@@ -99,7 +93,7 @@ func (t *Tracker) Record(req *http.Request, res *http.Response, origin string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, is := range []string{res.Header.Get("Etag"), res.Header.Get("Last-Modified")} {
-		id, name := maphash.Comparable(t.seed, rangeDownloadKey{path, is}), origin
+		id, name := rangeDownloadKey{path, is}, origin
 		if old, ok := t.mirrors.Get(id); ok && old != name {
 			name = "" // both origins have this version, so either may continue
 		}
@@ -108,7 +102,7 @@ func (t *Tracker) Record(req *http.Request, res *http.Response, origin string) {
 		}
 	}
 	if by := clientKey(req); by != "" {
-		t.mirrors.Add(maphash.Comparable(t.seed, rangeDownloadKey{path, by}), origin)
+		t.mirrors.Add(rangeDownloadKey{path, by}, origin)
 	}
 }
 
