@@ -3,6 +3,7 @@ package admission
 import (
 	"fmt"
 	"maps"
+	"math/rand/v2"
 	"strings"
 	"testing"
 	"time"
@@ -92,6 +93,45 @@ func TestPlayerCountsOnceWithoutItsMultivariantPlaylist(t *testing.T) {
 			advance(2 * time.Second)
 		}
 		c.wantTitles(map[string]int{"/a": 1})
+	})
+}
+
+// The players of a full ladder return to an edge that has restarted. TestViewerCannotReturnToAFullChannel is the twin.
+func TestFullLadderSwitchesRenditionsAfterARestart(t *testing.T) {
+	const players = 3
+	flags := []string{"-admission.per-client=1", fmt.Sprint("-admission.per-stream=", players)}
+	for seed := range uint64(20) {
+		withRosters(t, 1, false, flags, func(t *testing.T, c *rosterCluster) {
+			e, random := c.edges[0], rand.New(rand.NewPCG(seed, 0))
+			keepSwitching := func() {
+				for n := range 40 * players {
+					proxytest.Must(t, e.play(1+n%players, []string{"/a/x-abr_lo", "/a/x-abr_hi"}[random.IntN(2)]))
+					advance(time.Second)
+				}
+				if got := e.CountViewers("/a"); got != players {
+					t.Errorf("seed %d: %d viewers", seed, got)
+				}
+			}
+			proxytest.Must(t, e.serve(proxytest.NewViewer("http", "/a/x-abr_hi-1.ts", 1+random.IntN(players))))
+			keepSwitching()
+			wantFull(t, e.play(players+1, "/a/x-abr", "/a/x-abr_lo"))
+			keepSwitching()
+			c.wantTitles(map[string]int{"/a": players})
+		})
+	}
+}
+
+func TestSessionKeepsTheChannelOfItsPlaylist(t *testing.T) {
+	withRosters(t, 1, false, []string{"-admission.per-stream=3"}, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		for viewer := 1; viewer <= 6; viewer++ {
+			top, variant := []string{"/h/a.m3u8", "/h/b.m3u8"}[viewer%2], fmt.Sprintf("/h/%016d/v", viewer)
+			proxytest.Must(t, e.serve(proxytest.NewViewer("http", top, viewer)))
+			e.streams.Add(top, []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\n"+variant+".m3u8\n"))
+			proxytest.Must(t, e.play(viewer, variant))
+		}
+		c.wantTitles(map[string]int{"/h/a": 3, "/h/b": 3})
+		wantFull(t, e.serve(proxytest.NewViewer("http", "/h/a.m3u8", 7)))
 	})
 }
 
