@@ -24,6 +24,7 @@ type viewerSlot struct {
 	sent           atomic.Int64 // bytes since the last sample
 	deliveries     [proxy.CacheHit + 1]atomic.Uint32
 	cached, filled atomic.Int64 // bytes
+	hasLagged      atomic.Bool  // since the last sample
 
 	// table.mu guards the fields below.
 	released   bool
@@ -35,10 +36,13 @@ type viewerSlot struct {
 	reserved   proxy.BitRate
 	estimated  bool // reserved is neither declared nor measured
 	meter      bitrateMeter
+	lag        lagPeriod
 	requests   *requestTicket // open HTTP requests that can be aborted; the others are only counted
 	open       int            // number of open HTTP requests
 	failed     int            // number of those that have failed
 	succeeded  bool           // at least one request has succeeded
+	wantsMedia bool           // the latest request after the first is not for a manifest
+	hasMedia   bool           // a request for something other than a manifest has succeeded
 	seen       time.Time      // end of the last request
 	prev, next *viewerSlot    // links in the idle list; nil while a request is open
 	index      int            // position in table.slots
@@ -129,6 +133,27 @@ func (v *viewerSlot) Close() {
 		return
 	}
 	v.table.release(v)
+}
+
+// recordSuccess records that a request has succeeded. table.mu must be held.
+func (v *viewerSlot) recordSuccess() {
+	v.succeeded = true
+	if v.wantsMedia || !v.playlist {
+		v.hasMedia = true
+	}
+}
+
+// PlayingSince returns when an HTTP viewer was admitted, and whether it has been served media or comes from another
+// edge. A manifest is not enough, since the cache may have it without its segments.
+func (g *Gate) PlayingSince(v *proxy.Viewer) (since time.Time, isPlaying bool) {
+	key := g.identify(v).key
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	p := g.slots.http[key]
+	if p == nil {
+		return time.Time{}, false
+	}
+	return p.since, p.hasMedia || p.hasMoved
 }
 
 // A connectionTicket is the ticket of a response that lasts as long as its connection. No further request follows, so

@@ -26,6 +26,9 @@ func (st *viewerSlotTable) sample(now time.Time) {
 			st.claim(p)
 		}
 		st.dropOthers(p, func(o otherTitle) bool { return now.Sub(o.usedAt) > overlapTimeout })
+		if p.hasLagged.Swap(false) {
+			p.lag.extend(now)
+		}
 		n := p.sent.Swap(0)
 		p.total += n
 		samples := 1 + int(now.Sub(p.since).Abs()/sampleInterval)
@@ -205,6 +208,7 @@ func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 	if p.released || p.meter.n > 0 { // a measurement takes precedence
 		return nil
 	}
+	st.raiseEstimates(p, declared)
 	if err := st.checkBandwidth(p.class, p.reserved, rate); err != nil && !p.hasMoved {
 		return err
 	}
@@ -212,6 +216,23 @@ func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 	p.estimated = declared == 0
 	st.notify()
 	return nil
+}
+
+// raiseEstimates applies the first known bitrate of p's stream to the other viewers, which have come before it was
+// known. st.mu must be held.
+func (st *viewerSlotTable) raiseEstimates(p *viewerSlot, rate proxy.BitRate) {
+	s := st.streams[p.stream]
+	if s.rate > 0 || s.slots == 1 || rate <= st.o.Assume {
+		return
+	}
+	s.rate = rate
+	for _, other := range st.slots {
+		isAssumed := other.estimated && other.reserved > 0
+		if isAssumed && other != p && other.stream == p.stream {
+			st.reserve(other, rate)
+			other.estimated = true
+		}
+	}
 }
 
 // withOverhead adds 10% for packet and container overhead to a media bitrate.

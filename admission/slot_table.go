@@ -311,6 +311,7 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 // beginRequest counts an open request on an HTTP slot.
 func (st *viewerSlotTable) beginRequest(p *viewerSlot, id *viewerIdentity) {
 	p.token, p.top = id.token, cmp.Or(p.top, id.top)
+	p.wantsMedia = !id.playlist
 	if id.playlist {
 		p.playlist, st.lastPlayed[p.client] = true, p
 	}
@@ -340,7 +341,7 @@ func (st *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 	if p.failed > 0 { // which of the open requests failed does not matter
 		p.failed--
 	} else {
-		p.succeeded = true
+		p.recordSuccess()
 	}
 	if p.open--; p.open > 0 {
 		return

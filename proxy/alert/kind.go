@@ -7,6 +7,7 @@ type Kind string
 const (
 	ViewersFailing Kind = "viewers_failing"
 	ViewersLimited Kind = "viewers_limited"
+	ViewersBehind  Kind = "viewers_behind"
 
 	StreamFailed     Kind = "stream_failed"
 	StreamBehind     Kind = "stream_behind"

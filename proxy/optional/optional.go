@@ -10,6 +10,16 @@ import (
 // A DeliveryCounter is a proxy.Ticket that counts responses by D, which is proxy.Delivery.
 type DeliveryCounter[D any] interface{ CountDelivery(D) }
 
+// A LagRecorder is a proxy.Ticket that records when its viewer skips media to catch up. RecordLag must not block.
+type LagRecorder interface{ RecordLag() }
+
+// RecordLag calls the method of a ticket that is a LagRecorder.
+func RecordLag(ticket any) {
+	if r, ok := ticket.(LagRecorder); ok {
+		r.RecordLag()
+	}
+}
+
 // Methods of an http.ResponseWriter.
 type (
 	// A RefusalRecorder is given the *proxy.Refusal R whose response is about to be written.

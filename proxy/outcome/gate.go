@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 )
 
 // An Admitter is the admission control that [Recorder.Gate] wraps.
@@ -79,6 +80,11 @@ func (s *session) Sent(n int) {
 	s.sent.Add(int64(n))
 	s.Ticket.Sent(n)
 }
+
+var _ optional.LagRecorder = (*session)(nil)
+
+// RecordLag implements optional.LagRecorder.
+func (s *session) RecordLag() { optional.RecordLag(s.Ticket) }
 
 // Close implements proxy.Ticket.
 func (s *session) Close() {

@@ -109,6 +109,19 @@ func (r *Record) classify() {
 	r.result = r.resultOfReason()
 }
 
+// sendTime returns how long a finished response has waited for its client, or 0 if that is unknown.
+func (r *Record) sendTime() time.Duration {
+	isRelayed := r.upstream.attempts > 0 && r.Cache != CacheMiss // a splice waits for both sides in one write
+	switch {
+	case isRelayed, r.result.IsFailure():
+		return 0
+	case r.Trace == nil:
+		return time.Since(r.Start)
+	}
+	r.Trace.endWrite(time.Now())
+	return time.Duration(r.Trace.writeTime.Load())
+}
+
 func (r *Record) resultOfReason() Result {
 	if r.isAtLimit() {
 		if _, isGuess := errors.AsType[GuessError](r.Refusal); !isGuess {

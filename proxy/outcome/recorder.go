@@ -20,6 +20,10 @@ type Config struct {
 	Log func(*Record)
 	// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
 	StreamOf func(v *proxy.Viewer) (stream string, isPlaying bool)
+	// PlayingSince returns when v was admitted, and whether it has been served media since.
+	PlayingSince func(v *proxy.Viewer) (since time.Time, isPlaying bool)
+	// RecordSendTime gets the time for which the writes of an HTTP response have blocked, if that exceeds a second.
+	RecordSendTime func(v *proxy.Viewer, d time.Duration)
 }
 
 // A Recorder receives the records of an edge. It is safe for concurrent use, and a nil one discards them.
@@ -65,10 +69,23 @@ func (r *Recorder) Add(rec *Record) {
 	if isViewer(rec.Viewer) {
 		r.count(rec)
 		r.symptoms.add(rec)
+		r.reportSendTime(rec)
 	}
 	r.tail.add(rec)
 	if r.cfg.Log != nil {
 		r.cfg.Log(rec)
+	}
+}
+
+// minTimedBytes spares small responses the clock. They fit into a socket's buffer.
+const minTimedBytes = 16 << 10
+
+func (r *Recorder) reportSendTime(rec *Record) {
+	if rec.Bytes < minTimedBytes || rec.Viewer.Protocol != "http" || r.cfg.RecordSendTime == nil {
+		return
+	}
+	if d := rec.sendTime(); d > time.Second {
+		r.cfg.RecordSendTime(rec.Viewer, d)
 	}
 }
 

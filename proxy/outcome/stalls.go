@@ -54,6 +54,7 @@ func (r *Recorder) Begin(rec *Record) {
 		return
 	}
 	rec.isOpen = true
+	rec.Trace.locked(func() { rec.Trace.viewer, rec.Trace.playingSince = rec.Viewer, r.cfg.PlayingSince })
 	r.open.mu.Lock()
 	defer r.open.mu.Unlock()
 	r.open.viewers[rec.Trace] = rec.Viewer

@@ -63,13 +63,18 @@ type Trace struct {
 	id            [1]string // as a header value
 	parent, state []string
 	bodyAwaited   moment.Time
-	isResponding  atomic.Bool // AwaitBody has been called
+	isResponding  atomic.Bool  // AwaitBody has been called
+	writeBegan    moment.Time  // zero between writes to the client
+	writeTime     atomic.Int64 // of those that have ended, in nanoseconds
 
 	mu          sync.Mutex
 	own         upstream
 	began       time.Time // the first attempt that still awaits a response; zero if there is none
 	leader      *Trace    // whose fill the request has joined since its own last attempt
 	interrupted proxy.Reason
+
+	viewer       *proxy.Viewer
+	playingSince func(*proxy.Viewer) (time.Time, bool) // that of Config; nil without a viewer
 }
 
 // An upstream is the origin or peer that has supplied a request, or was last asked to.
@@ -180,10 +185,35 @@ func (t *Trace) interruption() (reason proxy.Reason) {
 // AwaitBody records since when the response has been waiting for more of its body. The zero time says that it is not,
 // as during a write to the client.
 func (t *Trace) AwaitBody(since time.Time) {
-	if t != nil {
-		t.bodyAwaited.Store(since)
-		t.isResponding.Store(true)
+	if t == nil {
+		return
 	}
+	t.bodyAwaited.Store(since)
+	t.isResponding.Store(true)
+	if since.IsZero() {
+		t.writeBegan.Store(time.Now())
+	} else {
+		t.endWrite(since)
+	}
+}
+
+func (t *Trace) endWrite(now time.Time) {
+	if began := t.writeBegan.Load(); !began.IsZero() {
+		t.writeTime.Add(int64(now.Sub(began)))
+		t.writeBegan.Store(time.Time{})
+	}
+}
+
+// PlayingSince returns the result of Config.PlayingSince for the request's viewer. A request of a peer or of the edge
+// itself may serve viewers that play, and counts as that of one that has just begun.
+func (t *Trace) PlayingSince() (since time.Time, isPlaying bool) {
+	var v *proxy.Viewer
+	var playingSince func(*proxy.Viewer) (time.Time, bool)
+	t.locked(func() { v, playingSince = t.viewer, t.playingSince })
+	if playingSince == nil {
+		return time.Now(), true
+	}
+	return playingSince(v)
 }
 
 // silence returns for how long the request has been waiting for a response header from upstream, or for its body.

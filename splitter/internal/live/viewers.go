@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 )
 
 // A Viewer is a client that watches a feed. While it is subscribed, it keeps the feed alive and appears in the status.
@@ -171,6 +172,7 @@ func (m *ViewerTrafficMeter) Sent(n int) {
 func (m *ViewerTrafficMeter) Jumped() {
 	m.jumps.Add(1)
 	m.path.Jumped()
+	optional.RecordLag(m.ticket)
 }
 
 // Include adds the bytes that another meter has counted for the same viewer.

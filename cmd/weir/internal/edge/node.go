@@ -283,7 +283,7 @@ func (n *Node) addAdmin(
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
-	n.alerts.Add(balancer.Uplink().Alerts)
+	n.alerts.Add(balancer.Uplink().Alerts, n.admission.Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}
@@ -417,7 +417,10 @@ func (n *Node) loadState(ctx context.Context) error {
 // addOutcomes builds the recorder of how requests end, and the access log if one is configured. The log starts before
 // the parts that serve viewers and so stops after them, which lets it record the last viewers.
 func (n *Node) addOutcomes(c *Config) error {
-	cfg := outcome.Config{Edge: n.name(), Metrics: n.Metrics, StreamOf: n.admission.StreamOf}
+	cfg := outcome.Config{
+		Edge: n.name(), Metrics: n.Metrics, StreamOf: n.admission.StreamOf,
+		PlayingSince: n.admission.PlayingSince, RecordSendTime: n.admission.RecordSendTime,
+	}
 	if c.access.File != "" {
 		l, err := access.New(*c.access, os.Stdout, n.log)
 		if err != nil {

@@ -1,0 +1,89 @@
+package admission
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/alert"
+	"weir/proxy/optional"
+)
+
+const (
+	// A viewer is behind once it has lagged twice, at least behindDelay apart, so that one hiccup does not count. That
+	// ends behindTTL after its last lag.
+	behindDelay = 4 * time.Second
+	behindTTL   = 30 * time.Second
+	// Fewer than minBehind viewers may all have slow links of their own.
+	minBehind = 10
+	// usualSegmentDuration stands in for that of a segment whose manifest is unknown.
+	usualSegmentDuration = 6 * time.Second
+)
+
+// A lagPeriod spans the recent times at which a viewer has received media more slowly than it plays.
+type lagPeriod struct{ first, last time.Time }
+
+func (l *lagPeriod) extend(now time.Time) {
+	if now.Sub(l.last) > behindTTL {
+		l.first = now
+	}
+	l.last = now
+}
+
+func (l *lagPeriod) isBehind(now time.Time) bool {
+	return now.Sub(l.last) <= behindTTL && l.last.Sub(l.first) >= behindDelay
+}
+
+var _, _ optional.LagRecorder = (*viewerSlot)(nil), connectionTicket{}
+
+// RecordLag implements optional.LagRecorder. It takes no lock, since fan-out workers call it.
+func (v *viewerSlot) RecordLag() { v.hasLagged.Store(true) }
+
+// RecordLag implements optional.LagRecorder.
+func (t connectionTicket) RecordLag() { optional.RecordLag(t.Ticket) }
+
+// RecordSendTime records how long the writes of a response to v have blocked. A viewer lags if that is longer than the
+// segment plays.
+func (g *Gate) RecordSendTime(v *proxy.Viewer, d time.Duration) {
+	duration := g.streams.Lookup(v.Path).Duration
+	isSegment := duration > 0 || kindOf(v, v.Path).IsStreamResource()
+	if !isSegment || d <= cmp.Or(duration, usualSegmentDuration) {
+		return
+	}
+	key := g.identify(v).key
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	if p := g.slots.http[key]; p != nil {
+		p.RecordLag()
+	}
+}
+
+// Alerts returns an alert while most of many viewers are behind.
+func (g *Gate) Alerts() []alert.Alert {
+	behind, all := g.slots.countBehind(time.Now())
+	if behind < minBehind || 2*behind <= all {
+		return nil
+	}
+	return []alert.Alert{{
+		Kind: alert.ViewersBehind, NeedsLog: true,
+		Message: "most viewers fall behind, so the edge's link may be full; set -admission.bandwidth below its rate",
+		Error:   fmt.Sprintf("%d of %d viewers receive media more slowly than it plays", behind, all),
+	}}
+}
+
+// countBehind returns how many viewers of streams are behind, and how many there are.
+func (st *viewerSlotTable) countBehind(now time.Time) (behind, all int) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, p := range st.slots {
+		switch {
+		case p.lag.isBehind(now):
+			behind++
+			all++
+		case !p.download && !p.isPublisher():
+			all++
+		}
+	}
+	return behind, all
+}
