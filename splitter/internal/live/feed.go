@@ -201,7 +201,7 @@ func (f *Feed) MarkUp(from Origin) {
 	f.uplink.Reconnect(from.UsesUplink)
 	sample := f.sampleTraffic()
 	f.mu.Lock()
-	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample}
+	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample, sample}
 	f.pulls++
 	f.lastOrigin = from
 	f.setState(Up, from)

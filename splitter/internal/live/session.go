@@ -71,7 +71,7 @@ func (f *Feed) Admit(ctx context.Context, gate proxy.Admitter, v *proxy.Viewer) 
 	}
 	s := &ViewerSession{Feed: f, Meter: f.Counters.NewMeter(ticket), viewer: v, ticket: ticket}
 	s.trace = cmp.Or(outcome.TraceOfSession(ticket), outcome.TraceOf(ctx))
-	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
+	if err = ticket.Declare(f.BitRate()); err == nil {
 		err = f.Subscribe(s)
 	}
 	if err != nil {

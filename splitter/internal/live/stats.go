@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/proxy/stream"
@@ -58,25 +59,50 @@ func (s *viewerSet) countClients() (n int) {
 type trafficSample struct {
 	at             time.Time
 	received, sent uint64
+	pts            time.Duration // of the last frame; 0 before the first
 }
 
 // A bitrateWindow holds two samples that are trafficInterval apart. Bit rates are averages since the older one.
-type bitrateWindow struct{ older, newer trafficSample }
+type bitrateWindow struct {
+	older, newer trafficSample
+	firstFrame   trafficSample // the first sample that has a PTS
+}
 
 const trafficInterval = 5 * time.Second
 
 func (f *Feed) sampleTraffic() trafficSample {
 	s := trafficSample{at: time.Now(), received: f.Flow.BytesReceived()}
+	s.pts, _ = f.Flow.LiveEdge()
 	if f.Counters.label == f.Path { // otherwise many streams share the counter
 		s.sent = f.Counters.sent.Load()
 	}
 	return s
 }
 
+// BitRate returns the bit rate that a viewer of an open feed needs: the measured one, or the declared one if that is
+// higher. It is 0 if neither is known.
+func (f *Feed) BitRate() proxy.BitRate {
+	f.mu.Lock()
+	older := f.traffic.older
+	if older.pts == 0 {
+		older = f.traffic.firstFrame
+	}
+	f.mu.Unlock()
+	s, declared := f.sampleTraffic(), proxy.BitRate(f.SDP.BitRate())
+	span := s.pts - older.pts                 // media time, because a source may begin with a burst
+	if older.pts == 0 || span < time.Second { // a keyframe would dominate a shorter span
+		return declared
+	}
+	return max(declared, proxy.BitRate(8*float64(s.received-older.received)/span.Seconds()))
+}
+
 // advanceTraffic takes a sample if one is due.
 func (f *Feed) advanceTraffic() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	if f.traffic.firstFrame.pts == 0 {
+		f.traffic.firstFrame = f.sampleTraffic()
+	}
 	if w := &f.traffic; time.Since(w.newer.at) >= trafficInterval {
 		w.older, w.newer = w.newer, f.sampleTraffic()
 	}

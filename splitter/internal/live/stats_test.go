@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest"
@@ -41,5 +42,24 @@ func TestProbeListsTheStreamsOfAnMPEGTS(t *testing.T) {
 	if len(got) != 2 || got[0].Codec != "H.264" || got[0].Height == 0 || got[0].FrameRate != 25 ||
 		got[1].Codec != "AAC" || got[1].SampleRate == 0 {
 		t.Errorf("tracks %+v", got)
+	}
+}
+
+// A source that sends its backlog in a burst has the same bit rate as one that sends in real time.
+func TestBitRateIsMeasuredInMediaTime(t *testing.T) {
+	for _, interval := range []time.Duration{40 * time.Millisecond, 4 * time.Millisecond} {
+		synctest.Test(t, func(t *testing.T) {
+			f, camera := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), time.Now())
+			for i := range 400 {
+				now := <-time.After(interval)
+				camera.SendFrame(i%50 == 0, 20, now)
+				f.ObserveMedia(now, now)
+				got := f.BitRate()
+				isKnown := got > 3.9e6 && got < 4.2e6
+				if !isKnown && (i > 30 || int(got) != f.SDP.BitRate()) {
+					t.Fatalf("frame %d, at intervals of %v: %v, want 4 Mbit/s", i, interval, got)
+				}
+			}
+		})
 	}
 }

@@ -58,7 +58,7 @@ func ServeContinuous[P startablePackager[F], F any](
 	defer stream.Release(packager)
 	f := tracks.Feed
 	v := &progressiveViewer{proxy.ViewerFrom(r.Context()), f.Counters.NewMeter(ticket)}
-	if err = ticket.Declare(proxy.BitRate(f.SDP.BitRate())); err == nil {
+	if err = ticket.Declare(f.BitRate()); err == nil {
 		err = f.Subscribe(v)
 	}
 	if err != nil {

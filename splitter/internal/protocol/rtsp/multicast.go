@@ -184,7 +184,7 @@ func (c *multicastGroup) join(s *liveSession) error {
 	}
 	need := proxy.BitRate(1)
 	if c.payer.Load() == nil {
-		need = proxy.BitRate(c.feed.SDP.BitRate())
+		need = c.feed.BitRate()
 	}
 	if err := s.ticket.Declare(need); err != nil {
 		c.closeIfUnusedLocked()
@@ -221,7 +221,7 @@ func (c *multicastGroup) leave(s *liveSession) {
 	delete(c.members, s)
 	if c.payer.CompareAndSwap(s, nil) {
 		for next := range c.members {
-			next.ticket.Declare(proxy.BitRate(c.feed.SDP.BitRate())) //nolint:errcheck
+			next.ticket.Declare(c.feed.BitRate()) //nolint:errcheck
 			c.payer.Store(next)
 			break
 		}

@@ -114,7 +114,7 @@ func (r streamResolver) join(ctx context.Context, of *rtsp.Session, t rtsp.Track
 	if t.Group != nil {
 		err = f.group.join(s)
 	} else {
-		err = ticket.Declare(proxy.BitRate(f.SDP.BitRate()))
+		err = ticket.Declare(f.BitRate())
 	}
 	if err != nil {
 		outcome.DiscardSession(ticket)
