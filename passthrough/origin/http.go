@@ -101,7 +101,7 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 		q.headroom = prefetchHeadroom
 	}
 	rr := &retryableRequest{
-		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body), start: time.Now(),
+		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body),
 	}
 	rr.ctx = req.Context()
 	attempts := search.AttemptsOf(rr.ctx)
@@ -114,11 +114,11 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 	if mirrors != nil {
 		rr.useMirrors(mirrors, &q, hr.clientOf(req))
 	}
-	origins, err := hr.table.candidates(q)
+	origins, err := hr.candidatesFor(req, q)
 	if err != nil {
 		return httpAttempt{}, err
 	}
-	rr.origins = origins
+	rr.origins, rr.start = origins, time.Now() // a wait in the queue is not the origin's silence
 	if mirrors != nil || len(rr.origins) > 1 {
 		rr.candidates, rr.search = &searchPool{hr.recorder, q, rr.origins}, cmp.Or(rr.search, &search.Search{})
 		rr.search.Pool = rr.candidates

@@ -60,6 +60,9 @@ type originState struct {
 	connectTime  time.Duration // the shortest so far; 0 before the first
 	isSlow       bool          // it counts in uplink.Scheduler.AddDistant
 
+	queue          []*queuedRequest
+	congestedUntil time.Time // see congestionTTL
+
 	headerLatency, bodyLatency httpclient.Latency // HTTP time to headers, and pauses within bodies
 	// HTTP requests without a response; they do not count as working sessions
 	awaitingHeader atomic.Int64
@@ -170,6 +173,7 @@ func (o *origin) release(isPublisher bool) {
 		o.publishers--
 	}
 	o.agent.opened = max(0, o.agent.opened-1)
+	o.grantPlace()
 }
 
 // reserve counts a session that is about to start toward the origin's load, so that concurrent requests take it into
@@ -194,13 +198,17 @@ func (o *origin) isFull(now time.Time) bool { return o.isFullFor(&selectionCrite
 // isFullFor is isFull for a particular request.
 func (o *origin) isFullFor(q *selectionCriteria, now time.Time) bool {
 	all := o.load(now)
-	if o.Max > 0 && o.competitorsOf(q)+q.headroom >= o.Max {
+	if o.isAtMax(q) || q.isNewcomer && now.Before(o.congestedUntil) {
 		return true
 	}
 	if n, ok := o.agent.load(); ok {
 		all = n + o.reserved
 	}
 	return o.agent.capacity > 0 && all+q.headroom >= o.agent.capacity
+}
+
+func (o *origin) isAtMax(q *selectionCriteria) bool {
+	return o.Max > 0 && o.competitorsOf(q)+q.headroom >= o.Max
 }
 
 // competitorsOf returns the sessions that count toward the option max for q. Encoders and pulls are limited separately,

@@ -38,6 +38,7 @@ type pool struct {
 	source    bool
 	isMixed   bool // its origins differ in their protocol
 	hasBackup bool // one of the origins is a backup -origin
+	hasMax    bool // one of the origins has the option max
 	configs   []*catalog.Entry
 	origins   []*origin
 	rr        roundRobinState
@@ -69,6 +70,7 @@ type selectionCriteria struct {
 	isUnknown    bool            // no origin has served it yet
 	isStream     bool            // it is a stream or manifest, rather than a file
 	needsServer  bool            // no folder serves the method, so the servers of the pool get the request
+	isNewcomer   bool            // an origin whose queue persists counts as full
 	dryRun       bool            // make no reservation, and do not advance the round robin
 }
 
@@ -85,6 +87,10 @@ func (t *originTable) candidates(q selectionCriteria) ([]*origin, error) {
 	now := time.Now()
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	return t.candidatesLocked(q, now)
+}
+
+func (t *originTable) candidatesLocked(q selectionCriteria, now time.Time) ([]*origin, error) {
 	p := t.pool(q.protocol, q.path)
 	if p == nil {
 		return nil, t.noOriginError(q.path, now)
@@ -228,6 +234,7 @@ type candidateSet struct {
 	sampled       bool // built from a sample, which is in random order unless selected by key
 	ejected, down []*origin
 	draining      []*origin // HTTP origins only
+	atMax         []*origin // usable, but at their option max
 	flooded       []*origin // usable, but see origin.isFlooded
 }
 
@@ -256,6 +263,9 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		case o.isFullFor(&q, now):
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
+			if o.isUsable() && o.isAtMax(&q) {
+				set.atMax = append(set.atMax, o)
+			}
 		case o.isUsable() && o.isFlooded(p, q):
 			set.flooded = append(set.flooded, o)
 		case o.isUsable(), o.name == q.forwardedTo && o.health.Usable():
@@ -349,10 +359,11 @@ func (o *origin) matches(where string) bool {
 
 // refill rebuilds the pool from the current origins of its entries. originTable.mu must be held.
 func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
-	p.origins, p.isMixed = nil, false
+	p.origins, p.isMixed, p.hasMax = nil, false, false
 	kept := roundRobinState{}
 	for _, s := range p.configs {
 		p.isMixed = p.isMixed || s.Protocol() != p.configs[0].Protocol()
+		p.hasMax = p.hasMax || s.Max > 0
 		for _, o := range origins[s] {
 			p.origins = append(p.origins, o)
 			kept[o.originState] = p.rr[o.originState]
