@@ -37,6 +37,7 @@ type viewerSlot struct {
 	estimated  bool // reserved is neither declared nor measured
 	meter      bitrateMeter
 	lag        lagPeriod
+	clock      playbackClock
 	requests   *requestTicket // open HTTP requests that can be aborted; the others are only counted
 	open       int            // number of open HTTP requests
 	failed     int            // number of those that have failed

@@ -43,18 +43,36 @@ func (v *viewerSlot) RecordLag() { v.hasLagged.Store(true) }
 // RecordLag implements optional.LagRecorder.
 func (t connectionTicket) RecordLag() { optional.RecordLag(t.Ticket) }
 
-// RecordSendTime records how long the writes of a response to v have blocked. A viewer lags if that is longer than the
-// segment plays.
+// A playbackClock follows the segments that a viewer receives. Socket buffers hide much of a transfer's time, so writes
+// that block only show that the link is involved, and the clock shows whether the viewer keeps up.
+type playbackClock struct {
+	end        time.Time // when the segments so far have been played
+	hasBlocked bool      // since the last late segment
+}
+
+// add counts a segment, and reports whether the link has made it late.
+func (c *playbackClock) add(now time.Time, duration, sendTime time.Duration) (lags bool) {
+	c.hasBlocked = c.hasBlocked || sendTime > duration/4
+	if now.Sub(c.end) > duration {
+		lags = c.hasBlocked && !c.end.IsZero()
+		*c = playbackClock{end: now}
+	}
+	c.end = c.end.Add(duration)
+	return lags || sendTime > max(duration, time.Second)
+}
+
+// RecordSendTime records how long the writes of a response to v have blocked.
 func (g *Gate) RecordSendTime(v *proxy.Viewer, d time.Duration) {
 	duration := g.streams.Lookup(v.Path).Duration
 	isSegment := duration > 0 || kindOf(v, v.Path).IsStreamResource()
-	if !isSegment || d <= cmp.Or(duration, usualSegmentDuration) {
+	if !isSegment {
 		return
 	}
 	key := g.identify(v).key
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()
-	if p := g.slots.http[key]; p != nil {
+	p := g.slots.http[key]
+	if p != nil && p.clock.add(time.Now(), cmp.Or(duration, usualSegmentDuration), d) {
 		p.RecordLag()
 	}
 }

@@ -66,3 +66,20 @@ func TestViewersBehind(t *testing.T) {
 	}
 	f(scene{protocol: "http", viewers: 30, slow: 30, rounds: 3, isOriginSlow: true}, false)
 }
+
+func TestPlaybackClock(t *testing.T) {
+	f := func(name string, interval, sendTime time.Duration, want bool) {
+		var c playbackClock
+		now, got := time.Now(), false
+		for range 20 {
+			now = now.Add(interval)
+			got = c.add(now, 2*time.Second, sendTime) || got
+		}
+		if got != want {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+	f("a full link behind large socket buffers", 2700*time.Millisecond, time.Second, true)
+	f("a link that just suffices", 2*time.Second, 1800*time.Millisecond, false)
+	f("a slow encoder", 2700*time.Millisecond, 0, false)
+}

@@ -22,7 +22,7 @@ type Config struct {
 	StreamOf func(v *proxy.Viewer) (stream string, isPlaying bool)
 	// PlayingSince returns when v was admitted, and whether it has been served media since.
 	PlayingSince func(v *proxy.Viewer) (since time.Time, isPlaying bool)
-	// RecordSendTime gets the time for which the writes of an HTTP response have blocked, if that exceeds a second.
+	// RecordSendTime gets the time for which the writes of a large HTTP response have blocked.
 	RecordSendTime func(v *proxy.Viewer, d time.Duration)
 }
 
@@ -77,16 +77,14 @@ func (r *Recorder) Add(rec *Record) {
 	}
 }
 
-// minTimedBytes spares small responses the clock. They fit into a socket's buffer.
-const minTimedBytes = 16 << 10
+// minTimedBytes spares small responses the cost. They fit into a socket's buffer.
+const minTimedBytes = 128 << 10
 
 func (r *Recorder) reportSendTime(rec *Record) {
 	if rec.Bytes < minTimedBytes || rec.Viewer.Protocol != "http" || r.cfg.RecordSendTime == nil {
 		return
 	}
-	if d := rec.sendTime(); d > time.Second {
-		r.cfg.RecordSendTime(rec.Viewer, d)
-	}
+	r.cfg.RecordSendTime(rec.Viewer, rec.sendTime())
 }
 
 // isViewer reports whether the results of v count. A peer counts its own viewers, and refused publishers have their own
