@@ -36,10 +36,10 @@ const refusals = new Map(Object.entries({
 	'Temporarily Banned': 'Access denied: your address is blocked for now.',
 	'Too Many Sessions': 'You have reached your limit of open streams. Close another one.',
 	'Too Many Requests': 'Too many viewers are connecting at once.',
-	'Capacity Reached': 'The server has reached its limit of viewers.',
-	'Not Enough Bandwidth': 'The server has no bandwidth left for this stream.',
+	'Capacity Reached': 'The server is full: it has reached its limit of viewers.',
+	'Not Enough Bandwidth': 'The server is full: it has no bandwidth left for this stream.',
 	'Shutting Down': 'The server is shutting down.',
-	'Overloaded': 'The server is overloaded.',
+	'Overloaded': 'The server is full: it is overloaded.',
 	'Authorization Unavailable': 'The server cannot check your access now.',
 	'Origin Down': 'The source is unreachable.',
 	'Origin Timed Out': 'The source is not responding.',
@@ -54,6 +54,13 @@ function explain(status, body) {
 	if (status === 404) return 'There is no such stream now.';
 	return refusals.get(body.trim()) || (status === 401 || status === 403 ? refusals.get('Unauthorized') :
 		`The server responds with status ${status}.`);
+}
+
+// busyDelay returns the milliseconds to wait after a refusal at a limit, and 0 after any other error. It adds up to a
+// second to Retry-After, so that refused viewers do not return together.
+function busyDelay(status, body, retryAfter) {
+	const isBusy = status === 429 || /^(Capacity Reached|Not Enough Bandwidth|Overloaded)/.test(body);
+	return isBusy ? 1000 * (Math.min(Number(retryAfter) || 2, 60) + Math.random()) : 0;
 }
 
 const noResponse = 'The server is not responding.';

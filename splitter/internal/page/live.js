@@ -224,7 +224,7 @@ class Player {
 			await (past.isActive ? this.playPast(abort.signal) : this.playLiveHLS(abort.signal));
 			abort.signal.throwIfAborted();
 		} catch (err) {
-			if (err.status) throw statusError(err.status, err.body);
+			if (err.status) throw statusError(err.status, err.body, err.retryAfter);
 			if (err instanceof FatalError || abort.signal.aborted) throw err;
 			throw new Error(err.message + ' Trying again …');
 		} finally {
@@ -534,8 +534,8 @@ async function awaitConnection(session) {
 // a stream is shown soon after its return. It waits during a pause, and while the page is hidden if mayPause allows
 // that.
 async function retry(play, mayPause, report) {
-	for (let wait = 250, maxWait; ; wait = Math.min(wait * 2, maxWait)) {
-		maxWait = 1200;
+	for (let wait = 250; ; wait = Math.min(wait * 2, 1200)) {
+		let delay;
 		if (isPaused) await once(resumed, 'resume');
 		if (isInBackground() && mayPause()) await once(document, 'visibilitychange');
 		const began = Date.now();
@@ -544,10 +544,10 @@ async function retry(play, mayPause, report) {
 		} catch (err) {
 			if (err instanceof FatalError) return report(err);
 			if (err.name !== 'AbortError' && !isPaused) report(err);
-			if (err.isBusy) maxWait = 8000;
+			delay = err.delay;
 		}
 		if (Date.now() - began > 10000) wait = 250;
-		await Promise.race([pause(wait * (0.5 + Math.random())), isPaused || once(resumed, 'resume')]);
+		await Promise.race([pause(delay || wait * (0.5 + Math.random())), isPaused || once(resumed, 'resume')]);
 	}
 }
 
@@ -617,8 +617,8 @@ async function openWebSocket(signal) {
 	$('problem').textContent = '';
 	ws.onmessage = ({ data }) => {
 		if (data[0] === '{') {
-			const { status, text } = JSON.parse(data);
-			if (status) refusal = statusError(status, text);
+			const { status, text, retry_after: retryAfter } = JSON.parse(data);
+			if (status) refusal = statusError(status, text, retryAfter);
 			else $('problem').textContent = text && sentence(text);
 		} else queue.push(data);
 		wake();
@@ -662,18 +662,18 @@ async function request(url, signal) {
 			throw err.name === 'AbortError' ? err : new Error(noResponse + ' Trying again …');
 		});
 	if (response.ok) return response;
-	throw Object.assign(statusError(response.status, await response.text()), { status: response.status });
+	const { status, headers } = response;
+	throw Object.assign(statusError(status, await response.text(), headers.get('Retry-After')), { status });
 }
 
 // statusError converts an HTTP error to a message for the viewer, fatal if retrying cannot help.
-function statusError(status, body) {
+function statusError(status, body, retryAfter) {
 	const cause = explain(status, body);
 	switch (status) {
 	case 401: case 403: return new FatalError(cause);
 	case 415: return new FatalError(cause + ' Use a player such as VLC over RTSP.');
 	}
-	const isBusy = status === 429 || /^(Capacity Reached|Not Enough Bandwidth|Overloaded)/.test(body);
-	return Object.assign(new Error(cause + ' Trying again …'), { isBusy });
+	return Object.assign(new Error(cause + ' Trying again …'), { delay: busyDelay(status, body, retryAfter) });
 }
 
 // updateAudioButton shows the audio controls if the stream has audio, and names the codec that was left out.

@@ -5,8 +5,8 @@ const ahead = 30; // seconds to load beyond the playback position
 const behind = 20; // seconds of played media to keep
 const maxDrift = 0.5; // seconds by which dates may depart from timestamps before that counts as a discontinuity
 
-// get fetches a file, and retries once a second while the server is unavailable or busy. Its error has a message for
-// the viewer, and the status and body of the response if there is one.
+// get fetches a file, and retries once a second while the server is unavailable. Unless retries is 0, it waits for a
+// full server without a limit. Its error has a message for the viewer, and the details of the response if there is one.
 async function get(url, signal, retries = 30) {
 	for (let tries = 0; ; tries++) {
 		const response = await fetch(url, { signal }).catch(() => signal?.throwIfAborted());
@@ -19,11 +19,14 @@ async function get(url, signal, retries = 30) {
 		const cause = response ? explain(status, body) : noResponse;
 		const isTemporary = [undefined, 429, 502, 503, 504].includes(status);
 		const unconverted = tries > 0 && /audio conversion [^.\n]*/.exec(body)?.[0]; // the video must not wait for that
-		const isFinal = !isTemporary || tries === retries || unconverted;
-		if (isFinal) throw Object.assign(new Error(cause), { status, body, unconverted });
+		const retryAfter = response?.headers.get('Retry-After'), delay = busyDelay(status, body, retryAfter);
+		const mayRetry = delay ? retries > 0 : tries < retries;
+		const isFinal = !isTemporary || !mayRetry || unconverted;
+		if (isFinal) throw Object.assign(new Error(cause), { status, body, retryAfter, unconverted });
 		get.isRetrying = true;
 		showMessage(cause + ' Trying again …');
-		await pause(1000);
+		const isPlaying = video.readyState >= video.HAVE_FUTURE_DATA; // a long wait would drain its buffer
+		await pause(delay && !isPlaying ? delay : 1000);
 	}
 }
 

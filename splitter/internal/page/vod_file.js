@@ -6,10 +6,20 @@ const file = withQuery(video.dataset.file);
 video.onerror = async () => {
 	const response = await fetch(file, { headers: { Range: 'bytes=0-0' }, cache: 'no-store' }).catch(() => null);
 	if (!response) showMessage(noResponse);
-	else if (!response.ok) showMessage(explain(response.status, await response.text()));
+	else if (!response.ok) await handleRefusal(response);
 	else if (video.error?.code === MediaError.MEDIA_ERR_NETWORK) showMessage('The connection was lost.');
 	else showMessage('This browser cannot decode this video. Another browser may, or a player such as VLC.');
 };
+
+// handleRefusal shows the cause, and loads the file again if the server is full.
+async function handleRefusal(response) {
+	const body = await response.text(), { error } = video;
+	const delay = busyDelay(response.status, body, response.headers.get('Retry-After'));
+	showMessage(explain(response.status, body) + (delay ? ' Trying again …' : ''));
+	if (!delay) return;
+	await pause(delay);
+	if (video.error === error) playback.play();
+}
 
 // After an error, the play button loads the file again.
 playback.isPlaying = () => !video.paused && !video.error;

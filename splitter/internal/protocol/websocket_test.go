@@ -60,6 +60,9 @@ func TestWebSocketIsRefusedAfterHandshake(t *testing.T) {
 		if !strings.HasPrefix(string(text), `{"status":503,`) || !strings.Contains(string(text), cause) {
 			t.Errorf("the page gets %s, %v", text, err)
 		}
+		if !strings.Contains(string(text), `"retry_after":"`) {
+			t.Errorf("the page gets no Retry-After: %s", text)
+		}
 		for _, conn := range []*websocket.Conn{page, nil} {
 			if conn == nil {
 				conn = e.dial()

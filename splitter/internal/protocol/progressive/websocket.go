@@ -23,6 +23,8 @@ const playerProtocol = "weir-player"
 type playerErrorNotice struct {
 	Status int    `json:"status,omitempty"` // of a refusal, as in HTTP
 	Text   string `json:"text"`             // the refusal's body, or the problem; "" when the problem has ended
+
+	RetryAfter string `json:"retry_after,omitempty"` // the header of a refusal
 }
 
 // withWebSocket returns a handler that passes a websocketResponse to serve if the request asks for a WebSocket. The
@@ -101,7 +103,8 @@ func (ws *websocketResponse) Write(body []byte) (int, error) {
 	case ws.conn == nil:
 		return 0, http.ErrHijacked
 	}
-	if err := ws.notify(ws.request.Context(), playerErrorNotice{ws.status, string(body)}); err != nil {
+	notice := playerErrorNotice{Status: ws.status, Text: string(body), RetryAfter: ws.Header().Get("Retry-After")}
+	if err := ws.notify(ws.request.Context(), notice); err != nil {
 		return 0, err
 	}
 	reason := strings.ToValidUTF8(strings.TrimSpace(string(body[:min(len(body), maxReason)])), "")
