@@ -16,6 +16,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/alert"
@@ -329,4 +330,12 @@ func newAdminMux() *http.ServeMux {
 		io.WriteString(w, "GET picture/PATH    the latest keyframe of a running stream, as MP4\n") //nolint:errcheck
 	})
 	return mux
+}
+
+// FanoutDelay returns how long live media has been waiting to be sent. s may be nil.
+func (s *Splitter) FanoutDelay() time.Duration {
+	if s == nil {
+		return 0
+	}
+	return s.pool.Delay()
 }

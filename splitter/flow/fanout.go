@@ -5,6 +5,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -48,8 +49,9 @@ type fanoutWorker struct {
 	wake chan struct{} // capacity 1
 	log  *zap.Logger   // for panics; may be nil
 
-	mu    sync.Mutex
-	queue []*receiverShard
+	mu       sync.Mutex
+	queue    []*receiverShard
+	queuedAt time.Time // of the first shard in queue
 }
 
 // A receiverShard is the subset of a flow's receivers that one worker serves.
@@ -111,9 +113,22 @@ func (w *fanoutWorker) dequeue(done []*receiverShard) []*receiverShard {
 
 func (w *fanoutWorker) push(s *receiverShard) {
 	w.mu.Lock()
+	if len(w.queue) == 0 {
+		w.queuedAt = time.Now()
+	}
 	w.queue = append(w.queue, s)
 	w.mu.Unlock()
 	proxy.Notify(w.wake)
+}
+
+// delay returns how long the oldest queued shard has been waiting.
+func (w *fanoutWorker) delay() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if len(w.queue) == 0 {
+		return 0
+	}
+	return time.Since(w.queuedAt)
 }
 
 // flush flushes receivers and reports whether any has more to write. A receiver that panics is aborted, and the rest

@@ -4,6 +4,7 @@ import (
 	"context"
 	"math/rand/v2"
 	"sync"
+	"time"
 
 	"go.uber.org/zap"
 
@@ -81,4 +82,12 @@ func (g *ReceiverGroup) Flush() {
 // CacheStats returns the total size of the GOP caches, and how often a flow has had to drop its cache.
 func (p *FanoutPool) CacheStats() (bytes, dropped int64) {
 	return p.budget.used.Load(), p.budget.dropped.Load()
+}
+
+// Delay returns how long published packets have been waiting for the busiest worker.
+func (p *FanoutPool) Delay() (longest time.Duration) {
+	for _, w := range p.workers {
+		longest = max(longest, w.delay())
+	}
+	return longest
 }
