@@ -349,3 +349,27 @@ func TestOutOfFiles(t *testing.T) {
 		t.Errorf("status = %+v, want a failure that changes nothing", s)
 	}
 }
+
+func TestStarvedEdgeBlamesNoOriginForTimeouts(t *testing.T) {
+	f := func(isStarved, refuses, wantUp bool) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, "-origin", "rtsp://192.0.2.1")
+			b.Dial, b.opts.IsStarved = hangingDial, func() bool { return isStarved }
+			if refuses {
+				b.Dial = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.ECONNREFUSED }
+			}
+			go b.Run(t.Context()) //nolint:errcheck // always nil
+			if _, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam"}); err == nil {
+				t.Fatal("the dial has succeeded")
+			}
+			<-time.After(time.Minute)
+			if state := status(b)[0].State; (state == "idle") != wantUp {
+				t.Errorf("starved %v, connection refused %v: the origin is %s", isStarved, refuses, state)
+			}
+		})
+	}
+	f(true, false, true)
+	f(false, false, false)
+	f(true, true, false)
+}

@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"weir/passthrough/health"
 	"weir/passthrough/internal/capacity"
 	"weir/proxy"
 	"weir/proxy/login"
@@ -341,7 +340,7 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 		err = &dialError{o.name, outcome.AtOrigin(o.name, err)}
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
-		d.recorder.recordDial(o, err, err == nil || ctx.Err() == nil && !health.IsLocalError(err))
+		d.recorder.recordDial(o, err, ctx.Err() == nil)
 		if err != nil {
 			d.recorder.metrics.meterOf(o).AddFailure()
 		}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/passthrough/health"
+	"weir/passthrough/internal/httpclient"
 	"weir/proxy/stream"
 )
 
@@ -22,6 +24,15 @@ type healthRecorder struct {
 	log     *zap.Logger
 }
 
+// isOwnFault reports whether err may come from this process's lack of CPU, file descriptors or ports.
+func (r *healthRecorder) isOwnFault(err error) bool {
+	netErr, ok := errors.AsType[net.Error](err)
+	if isTimeout := ok && netErr.Timeout() || httpclient.IsTimeout(err); isTimeout {
+		return r.opts.IsStarved != nil && r.opts.IsStarved()
+	}
+	return health.IsLocalError(err)
+}
+
 // recordDial records the result of a dial for a viewer. If decisive is false, a failure may not be the origin's fault,
 // and it only triggers a probe.
 func (r *healthRecorder) recordDial(o *origin, err error, decisive bool) {
@@ -32,7 +43,7 @@ func (r *healthRecorder) recordDial(o *origin, err error, decisive bool) {
 		switch {
 		case err == nil:
 			o.health.DialWorked(now)
-		case decisive:
+		case decisive && !r.isOwnFault(err):
 			o.health.DialFailed(now, r.table.probing && o.IsProbed())
 		}
 		if err != nil {
@@ -50,6 +61,10 @@ func (r *healthRecorder) recordDial(o *origin, err error, decisive bool) {
 // response. It ignores dial errors, which connect records, and cancellations by the viewer.
 func (r *healthRecorder) recordFailure(o *origin, err error) {
 	if err == nil || isDialError(err) || errors.Is(err, context.Canceled) || o.handleRejection(err) {
+		return
+	}
+	if r.isOwnFault(err) {
+		o.requestProbe()
 		return
 	}
 	ejected := false

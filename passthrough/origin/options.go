@@ -30,6 +30,8 @@ type Options struct {
 	Optional bool
 	// Streams is the index of proxied streams that admission control uses too. It may be nil.
 	Streams *manifest.Index
+	// IsStarved reports whether this process is too short of CPU to blame an origin for a timeout. It may be nil.
+	IsStarved func() bool
 	// Balance is the load-balancing strategy: p2c, leastconn, roundrobin or hash.
 	Balance string // default p2c
 	// Check is the interval between health checks of an origin. Zero disables them, leaving only passive checks.

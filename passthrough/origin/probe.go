@@ -166,7 +166,7 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 	})
 	o.probedUntil.Store(time.Now().Add(handshakePoll)) // the server must first notice the close
 	endLogin(err)
-	if ctx.Err() != nil || health.IsLocalError(err) {
+	if ctx.Err() != nil || m.recorder.isOwnFault(err) {
 		return // not the origin's fault
 	}
 	if errors.Is(err, context.DeadlineExceeded) {
