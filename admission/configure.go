@@ -15,6 +15,7 @@ import (
 	"weir/admission/credentials"
 	"weir/admission/internal/shed"
 	"weir/proxy"
+	"weir/proxy/host"
 )
 
 // A reloadablePolicy holds a Gate's options, address lists, authenticator and rate limiter. Configure replaces them
@@ -68,7 +69,7 @@ func (g *Gate) Configure(o Options) error {
 	}
 	g.current.Store(r)
 	g.slots.configure(&o)
-	g.connections.configure(o.connectionLimit(), o.ClientConnections)
+	g.connections.configure(o.connLimits(host.OpenFileLimit(), host.Memory()))
 	g.shedder.SetLimits(o.shedLimits())
 	if g.handler != nil {
 		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))

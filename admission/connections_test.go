@@ -14,14 +14,14 @@ import (
 func TestConnectionLimitsAreExact(t *testing.T) {
 	f := func(all, each, clients, want int) {
 		t.Helper()
-		c := newConnLimiter(all, each, nil)
+		c := newConnLimiter(connLimits{total: all, perClient: each}, nil)
 		for range 3 {
 			var wg sync.WaitGroup
 			var in atomic.Int32
 			leaves := make(chan func(), 1000)
 			for i := range uint32(1000) {
 				wg.Go(func() {
-					if leave, err := c.acquire(addr4(i % uint32(clients))); err == nil {
+					if leave, err := c.acquire(addr4(i%uint32(clients)), plainConnMemory, false); err == nil {
 						in.Add(1)
 						leaves <- leave
 					}
@@ -51,10 +51,10 @@ func TestConnectionLimitsAreExact(t *testing.T) {
 }
 
 func TestConnectionsReasons(t *testing.T) {
-	c := newConnLimiter(3, 2, nil)
+	c := newConnLimiter(connLimits{total: 3, perClient: 2}, nil)
 	f := func(address string, want proxy.Reason) func() {
 		t.Helper()
-		leave, err := c.acquire(netip.MustParseAddr(address))
+		leave, err := c.acquire(netip.MustParseAddr(address), plainConnMemory, false)
 		r := wantReason(t, address, err, want)
 		if r != nil && (leave != nil || r.RetryAfter < 2*time.Second || r.RetryAfter > 10*time.Second) {
 			t.Errorf("%s: refused with retry after %v", address, r.RetryAfter)
@@ -75,12 +75,12 @@ func TestConnectionsReasons(t *testing.T) {
 
 // A trusted proxy may exceed the per-client connection limit, but not the total one.
 func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
-	c := newConnLimiter(5, 1, newLimitExemptAddrs([]netip.Prefix{
+	c := newConnLimiter(connLimits{total: 5, perClient: 1}, newLimitExemptAddrs([]netip.Prefix{
 		netip.MustParsePrefix("10.0.0.0/8"), netip.MustParsePrefix("::ffff:11.0.0.0/104"),
 	}, nil))
 	f := func(address string, want proxy.Reason) {
 		t.Helper()
-		_, err := c.acquire(netip.MustParseAddr(address))
+		_, err := c.acquire(netip.MustParseAddr(address), plainConnMemory, false)
 		wantReason(t, address, err, want)
 	}
 	f("10.0.0.1", "")
@@ -96,16 +96,16 @@ func TestExemptAddrsHaveNoClientConnectionLimit(t *testing.T) {
 
 // Acquiring and releasing a connection should take at most 300 ns.
 func BenchmarkConnections(b *testing.B) {
-	c := newConnLimiter(100_000, 100, newLimitExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
+	c := newConnLimiter(connLimits{total: 100_000, perClient: 100}, newLimitExemptAddrs([]netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, nil))
 	for i := range uint32(50_000) {
-		c.acquire(addr4(i))
+		c.acquire(addr4(i), plainConnMemory, false)
 	}
 	f := func(address string) {
 		a := netip.MustParseAddr(address)
 		b.Run(address, func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				leave, _ := c.acquire(a)
+				leave, _ := c.acquire(a, plainConnMemory, false)
 				leave()
 			}
 		})

@@ -63,10 +63,10 @@ func TestEdgeConnections(t *testing.T) {
 // Connection counts stay correct when an address joins or leaves the cluster while it has connections open.
 func TestConnectionCountSurvivesMembershipChange(t *testing.T) {
 	is := false
-	c := newConnLimiter(0, 1, newLimitExemptAddrs(nil, func(netip.Addr) bool { return is }))
+	c := newConnLimiter(connLimits{total: 0, perClient: 1}, newLimitExemptAddrs(nil, func(netip.Addr) bool { return is }))
 	enter := func(want proxy.Reason) func() {
 		t.Helper()
-		leave, err := c.acquire(addr4(1))
+		leave, err := c.acquire(addr4(1), plainConnMemory, false)
 		wantReason(t, "enter", err, want)
 		return leave
 	}

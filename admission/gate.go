@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
@@ -21,6 +22,7 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/host"
 	"weir/proxy/httprule"
 	"weir/proxy/manifest"
 	"weir/proxy/roster"
@@ -46,6 +48,10 @@ type Config struct {
 
 	// Rules returns the value of -rule. It may be nil.
 	Rules func() *httprule.Set
+	// FanoutDelay returns how long live media has been waiting to be sent. It may be nil.
+	FanoutDelay func() time.Duration
+	// ExpectedViewers is the number of viewers at the old process of an upgrade. As many are admitted without a wait.
+	ExpectedViewers int
 }
 
 // A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
@@ -72,6 +78,9 @@ type Gate struct {
 	roster      *roster.Roster // may be nil
 	redirects   redirectTable
 	rules       func() *httprule.Set // may be nil
+
+	encoders, checkers *lru.Cache[netip.Addr, struct{}] // the clients that have published, or sent a health check
+	handshakeWaits     *lru.Cache[netip.Addr, time.Duration]
 }
 
 var (
@@ -97,9 +106,12 @@ func New(cfg Config) (*Gate, error) {
 	exempt := newLimitExemptAddrs(cfg.Trusted, cfg.Edge)
 	g.manualBans.exempt = exempt
 	g.bans = newBanTable(g.o.Ban, exempt, g.log)
-	g.connections = newConnLimiter(g.o.connectionLimit(), g.o.ClientConnections, exempt)
-	g.shedder = shed.New(g.o.shedLimits(), g.log)
+	g.connections = newConnLimiter(g.o.connLimits(host.OpenFileLimit(), host.Memory()), exempt)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
+	g.shedder = newShedder(&cfg, g.slots)
+	g.encoders, _ = lru.New[netip.Addr, struct{}](maxPrioritized) // fails only for size 0
+	g.checkers, _ = lru.New[netip.Addr, struct{}](maxPrioritized)
+	g.handshakeWaits, _ = lru.New[netip.Addr, time.Duration](maxPrioritized)
 	g.slots.index = cmp.Or(cfg.Streams, g.slots.index)
 	g.streams = newProxiedStreams(g.slots.index)
 	if cfg.Roster != nil {
@@ -195,13 +207,18 @@ func (g *Gate) checkBans(a netip.Addr, now time.Time) error {
 }
 
 // Accept implements proxy.Admitter.
-func (g *Gate) Accept(a netip.Addr) (leave func(), err error) {
+func (g *Gate) Accept(a netip.Addr) (leave func(), err error) { return g.accept(a, plainConnMemory) }
+
+// AcceptTLS implements optional.ConnPrioritizer.
+func (g *Gate) AcceptTLS(a netip.Addr) (leave func(), err error) { return g.accept(a, tlsConnMemory) }
+
+func (g *Gate) accept(a netip.Addr, memory int64) (leave func(), err error) {
 	err = g.checkBans(a, time.Now())
 	if err == nil && g.shedder.IsOutOfFiles() { // relayed connections take two, so the limit may not suffice
 		err = refuseWithRetry(proxy.Full, "no file descriptors are left", 2*time.Second, 10*time.Second)
 	}
 	if err == nil {
-		leave, err = g.connections.acquire(a)
+		leave, err = g.connections.acquire(a, memory, g.hasPriority(a))
 	}
 	return leave, g.countRefusal(err)
 }
@@ -264,8 +281,9 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 			return err
 		}
 	}
+	needsCredentials := g.resolve(v)
 	if a := addresses.Client(v.Addr.Addr()); r.rates != nil && !g.slots.hasClient(a) {
-		if err := r.rates.check(a, now); err != nil {
+		if err := r.rates.check(a, now); err != nil && !g.isAwaitedEncoder(v) {
 			return err
 		}
 	}
@@ -274,7 +292,7 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 			return err
 		}
 	}
-	if needsCredentials := g.resolve(v); !needsCredentials {
+	if !needsCredentials {
 		return nil
 	}
 	err := r.credentials.Check(ctx, v, now)
@@ -340,6 +358,9 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 		return slotlessTicket{}, nil
 	}
 	t, err := g.takeSlot(ctx, v)
+	if err == nil && v.Publish {
+		g.encoders.Add(addresses.Client(v.Addr.Addr()), struct{}{})
+	}
 	if err == nil && v.Route.Exists && v.Route.Kind == proxy.RouteContinuous {
 		t = connectionTicket{t}
 	}
@@ -370,8 +391,9 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 
 // admitOrRedirect returns a slot for a viewer that has none to reuse, or else a redirect or a refusal.
 func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admittedViewer) (*viewerSlot, error) {
-	admit := func() (*viewerSlot, error) {
+	admit := func(hasWaited bool) (*viewerSlot, error) {
 		id := g.identify(v) // a claim may come with the folders of its stream
+		id.hasWaited, id.isAwaited = hasWaited, g.isAwaitedEncoder(v)
 		return g.slots.admit(&id, req, time.Now())
 	}
 	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
@@ -379,12 +401,17 @@ func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admitte
 	if redirect := g.redirectHTTP(ctx, v, isContinuous || !kindOf(v, v.Path).IsStreamResource()); redirect != nil {
 		return nil, redirect
 	}
-	p, err := admit()
+	p, err := admit(false)
 	if proxy.IsTrialAdmit(ctx) {
 		return p, err
 	}
 	if err != nil && g.awaitClaim(ctx, v) {
-		p, err = admit()
+		p, err = admit(false)
+	}
+	if errors.Is(err, errMustWait) {
+		if err = g.awaitCPU(ctx, v.Addr.Addr()); err == nil {
+			p, err = admit(true)
+		}
 	}
 	if err == nil {
 		return p, nil
@@ -393,15 +420,6 @@ func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admitte
 		return nil, redirect
 	}
 	return nil, g.logRefusal(v, err)
-}
-
-// checkNewViewer applies load shedding and rate limits. It is called once for each new viewer that is within the viewer
-// and bandwidth limits.
-func (g *Gate) checkNewViewer(a netip.Addr) error {
-	if reason := g.shedder.Reason(); reason != "" {
-		return refuseWithRetry(proxy.Overloaded, reason, 5*time.Second, 10*time.Second)
-	}
-	return g.policy().rates.take(a, time.Now())
 }
 
 // releaseContinuous frees the slot of a viewer that has disconnected from a response without a Content-Length, such as

@@ -40,6 +40,7 @@ func newGateWithRoster(t testing.TB, r *roster.Roster, flags ...string) *Gate {
 	}
 	// ignore the load of the test machine
 	g.shedder.Measure = func(time.Time) shed.Utilization { return shed.Utilization{} }
+	g.shedder.MeasureCPU = func(time.Time) shed.CPUSample { return shed.CPUSample{} }
 	return g
 }
 

@@ -44,12 +44,13 @@ func (m *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { m.next.
 
 // ServeHTTP implements proxy.Handler.
 func (m *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
-	if proxy.ViewerFrom(r.Context()).Recorded {
+	v := proxy.ViewerFrom(r.Context())
+	if v.Recorded {
 		a := &vodOnlyWriter{ResponseWriter: rw, req: r}
 		defer a.recoverAbort()
 		rw = a
 	}
-	if token := m.playlistToken(proxy.ViewerFrom(r.Context()), r.URL.Path); token != "" {
+	if token := m.playlistToken(v, r.URL.Path); token != "" {
 		m.serveWithToken(rw, r, token)
 		return
 	}

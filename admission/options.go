@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -11,7 +10,6 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/host"
 )
 
 // Options holds the -admission.* flags. A limit of 0 means no limit.
@@ -130,12 +128,14 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 // protectionFlags declares the flags that protect the node: connection limits, load shedding, address lists and bans.
 func (o *Options) protectionFlags(fs *flag.FlagSet) {
 	fs.IntVar(&o.Connections, "admission.connections", 0,
-		"maximum open connections, including those from other edges. 0 means 80% of the file descriptor limit")
+		"maximum open connections, including those from other edges. 0 means 80% of the file descriptor limit, or "+
+			"as many as fit in memory, and a tenth more for playing viewers, encoders and health checks")
 	fs.IntVar(&o.ClientConnections, "admission.client-connections", 0,
 		"maximum open connections per client address (per /64 for IPv6); a browser opens up to six. Edges and trusted"+
 			" proxies are exempt, and 0 means no limit")
 	fs.IntVar(&o.ShedCPU, "admission.shed-cpu", 95,
-		"CPU usage in `percent`, averaged over five seconds, at which new viewers are refused. 0 disables the check")
+		"target for the CPU usage in `percent`. New viewers are admitted as fast as the rest allows, and refused after "+
+			"a wait of several seconds. 0 disables this")
 	fs.IntVar(&o.ShedMemory, "admission.shed-memory", 90,
 		"memory usage in `percent` of the cgroup limit or of physical memory at which new viewers are refused. 0 "+
 			"disables the check")
@@ -264,6 +264,3 @@ func (o *Options) credentials() *credentials.Options {
 	}
 	return c
 }
-
-// connectionLimit returns Connections. Its default leaves descriptors for origins, recordings and the admin API.
-func (o *Options) connectionLimit() int { return cmp.Or(o.Connections, host.OpenFileLimit()/5*4) }

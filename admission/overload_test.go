@@ -9,15 +9,16 @@ import (
 
 	"weir/admission/internal/shed"
 	"weir/proxy"
+	"weir/proxy/proxytest"
 )
 
 func TestOverloadRefusesNewViewers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g := newTestGate(t, "-admission.shed-memory=50")
-		g.shedder.Measure = func(time.Time) shed.Utilization { return shed.Utilization{CPU: 60, Memory: 60} }
+		g.shedder.Measure = func(time.Time) shed.Utilization { return shed.Utilization{Memory: 60} }
 		go g.shedder.Run(t.Context())
 		synctest.Wait()
-		r := wantReason(t, "a new viewer", g.checkNewViewer(netip.MustParseAddr("192.0.2.7")), proxy.Overloaded)
+		r := wantReason(t, "a new viewer", g.checkNewViewer(&viewerIdentity{client: addr4(7)}), proxy.Overloaded)
 		if !strings.Contains(r.Error(), "memory at 60 %") {
 			t.Errorf("refused with %q", r)
 		}
@@ -25,4 +26,117 @@ func TestOverloadRefusesNewViewers(t *testing.T) {
 			t.Errorf("retry after %v", r.RetryAfter)
 		}
 	})
+}
+
+// runWithCPU runs the gate's shedder, in a process that uses the given fraction of its one CPU.
+func runWithCPU(t *testing.T, g *Gate, usage float64) {
+	began := time.Now()
+	g.shedder.MeasureCPU = func(now time.Time) shed.CPUSample {
+		return shed.CPUSample{Used: time.Duration(usage * float64(now.Sub(began))), Allowed: 1, Available: 1}
+	}
+	go g.shedder.Run(t.Context())
+	advance(7 * time.Second)
+}
+
+func TestNewcomersWaitForCPU(t *testing.T) {
+	f := func(fails, wantsWait bool) {
+		synctest.Test(t, func(t *testing.T) {
+			g := newTestGate(t)
+			runWithCPU(t, g, 0.5)
+			began := time.Now()
+			for n := range 200 {
+				ticket, err := g.admit(proxytest.NewViewer("http", livePlaylist, n))
+				proxytest.Must(t, err)
+				if fails { // the stream has not started
+					ticket.Failed()
+				}
+				ticket.Close()
+			}
+			if waited := time.Since(began); (waited > 0) != wantsWait {
+				t.Errorf("requests fail: %v; waited %v", fails, waited)
+			}
+		})
+	}
+	f(false, true)
+	f(true, false)
+}
+
+func publisherOf(path string, n int) *proxy.Viewer {
+	v := proxytest.NewViewer("rtmp", path, n)
+	v.Publish = true
+	return v
+}
+
+func TestPlayingViewersComeFirst(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGate(t)
+		viewer, encoder := proxytest.NewViewer("http", livePlaylist, 1), publisherOf("/show", 2)
+		for _, v := range []*proxy.Viewer{viewer, encoder} {
+			ticket, err := g.admit(v)
+			proxytest.Must(t, err)
+			ticket.Close()
+		}
+		checker, stranger := netip.MustParseAddr("203.0.113.1"), netip.MustParseAddr("203.0.113.2")
+		g.NoteHealthCheck(checker)
+		runWithCPU(t, g, 1)
+		for range 2000 {
+			go g.AwaitHandshake(t.Context(), stranger) //nolint:errcheck // the last one is checked
+		}
+		synctest.Wait()
+		began := time.Now()
+		for _, a := range []netip.Addr{viewer.Addr.Addr(), encoder.Addr.Addr(), checker} {
+			proxytest.Must(t, g.AwaitHandshake(t.Context(), a))
+		}
+		if _, err := g.admit(viewer); err != nil || time.Since(began) > 0 {
+			t.Errorf("a playing viewer: %v after %v", err, time.Since(began))
+		}
+		wantReason(t, "a stranger's handshake", g.AwaitHandshake(t.Context(), stranger), proxy.Overloaded)
+		_, err := g.admit(proxytest.NewViewer("http", livePlaylist, 3))
+		wantReason(t, "a new viewer", err, proxy.Overloaded)
+	})
+}
+
+func TestEncoderOfWatchedStreamIsAdmitted(t *testing.T) {
+	for flag, reason := range map[string]proxy.Reason{
+		"viewers=1": proxy.Full, "rate=0.01": proxy.TooFast, "shed-cpu=10": proxy.Overloaded,
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newTestGate(t, "-admission."+flag)
+			_, err := g.admit(proxytest.NewViewer("rtsp", "/show", 1))
+			proxytest.Must(t, err)
+			runWithCPU(t, g, 0.5)
+			_, err = g.admit(publisherOf("/other", 2))
+			wantReason(t, flag+": the encoder of another stream", err, reason)
+			_, err = g.admit(publisherOf("/show", 3))
+			proxytest.Must(t, err)
+
+			reconfigure(t, g, "-admission."+flag, "-admission.keys="+proxytest.File(t, "keys", keysText))
+			_, err = g.admit(publisherOf("/show", 4))
+			wantReason(t, flag+": an encoder without credentials", err, proxy.Unauthorized)
+		})
+	}
+}
+
+func TestDefaultConnectionLimit(t *testing.T) {
+	f := func(o Options, files int, memory, each int64, want [3]int) {
+		t.Helper()
+		c := newConnLimiter(o.connLimits(files, memory), nil)
+		var got [3]int
+		for i, hasPriority := range []bool{false, true} {
+			for err := error(nil); err == nil; _, err = c.acquire(addr4(1), each, hasPriority) {
+				got[1+i], _ = c.len()
+				if c.shortage() == "" && !hasPriority {
+					got[0] = got[1]
+				}
+			}
+		}
+		if got != want {
+			t.Errorf("%d files and %d MiB: viewers, connections and those with priority are %v, want %v",
+				files, memory>>20, got, want)
+		}
+	}
+	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{1046, 1309, 1440})
+	f(Options{}, 1<<20, 128<<20, plainConnMemory, [3]int{3140, 3926, 4318})
+	f(Options{}, 1000, 0, tlsConnMemory, [3]int{800, 800, 880})
+	f(Options{Connections: 2000}, 1000, 128<<20, tlsConnMemory, [3]int{2000, 2000, 2000})
 }

@@ -70,6 +70,9 @@ type viewerIdentity struct {
 	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
 
 	token tokenRef // in a slot, that of the latest request; guarded like download
+
+	hasWaited bool // for CPU, and has been given its turn
+	isAwaited bool // see Gate.isAwaitedEncoder
 }
 
 // streams returns the paths that share the viewer's per-stream limit.

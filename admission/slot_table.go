@@ -22,10 +22,11 @@ const maxHTTPSlots = 1 << 17
 // so checking for a free slot and taking it is atomic.
 type viewerSlotTable struct {
 	o        *Options
-	checkNew func(netip.Addr) error // final check of a new viewer that fits the limits; may be nil
-	changes  chan struct{}          // signals that usage has changed; capacity 1; nil if usage is not gossiped
-	onChange func()                 // called with mu held when the room may have changed
-	roster   *roster.Roster         // nil unless limits apply to a cluster with keys
+	checkNew func(*viewerIdentity) error // final check of a new viewer that fits the limits; may be nil
+	changes  chan struct{}               // signals that usage has changed; capacity 1; nil if usage is not gossiped
+	onChange func()                      // called with mu held when the room may have changed
+	onRemove func(since time.Time)       // called with mu held for a slot that is freed
+	roster   *roster.Roster              // nil unless limits apply to a cluster with keys
 	index    *manifest.Index
 
 	mu              sync.Mutex
@@ -44,6 +45,7 @@ type viewerSlotTable struct {
 	remote          *clusterUsage // usage reported by other edges
 
 	counted, publishers int                                           // slots other than guests; their publishers
+	batched             int                                           // see viewerSlot.isBatched
 	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
 	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 
@@ -60,11 +62,11 @@ type streamUsage struct {
 	rate    proxy.BitRate // measured bitrate per viewer; 0 until the first measurement
 }
 
-func newSlotTable(o *Options, begin func(netip.Addr) error) *viewerSlotTable {
+func newSlotTable(o *Options, begin func(*viewerIdentity) error) *viewerSlotTable {
 	l := &viewerSlotTable{o: o, checkNew: begin, lastID: firstID(time.Now()), clients: map[netip.Addr]int{},
 		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
-		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {},
+		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}, onRemove: func(time.Time) {},
 		folderViewers: map[string]int{},
 		index:         manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
@@ -127,6 +129,9 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 
 // checkNewViewer applies all limits. st.mu must be held.
 func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
+	if id.isAwaited && !isAtLimit(st.clusterCount(countBySubject, id.subject), id.max) { // max is part of a credential
+		return nil
+	}
 	if err := st.checkLimits(id); err != nil {
 		return err
 	}
@@ -137,7 +142,7 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 	if st.checkNew == nil {
 		return nil
 	}
-	return st.checkNew(id.client)
+	return st.checkNew(id)
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
@@ -252,6 +257,9 @@ func (st *viewerSlotTable) setCounted(p *viewerSlot, isCounted bool) {
 	if p.isPublisher() {
 		st.publishers += n
 	}
+	if p.isBatched() {
+		st.batched += n
+	}
 	addCount(st.subjects, p.subject, n)
 	addCount(st.folderViewers, p.key.stream, n)
 	st.onChange()
@@ -282,6 +290,7 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 		return
 	}
 	p.released = true
+	st.onRemove(p.since)
 	last := st.slots[len(st.slots)-1]
 	st.slots[p.index], last.index = last, p.index
 	st.slots[len(st.slots)-1] = nil

@@ -5,6 +5,7 @@ package optional
 import (
 	"context"
 	"net/http"
+	"net/netip"
 )
 
 // A DeliveryCounter is a proxy.Ticket that counts responses by D, which is proxy.Delivery.
@@ -61,3 +62,16 @@ type Placer interface {
 // PlacementHeader carries Placer.PlacementOf between edges. A response has it only if its request had, so an older
 // edge never passes it on to a viewer.
 const PlacementHeader = "Weir-Origin"
+
+// A ConnPrioritizer is admission control that puts the connections of playing viewers, encoders and health checks before
+// those of newcomers.
+type ConnPrioritizer interface {
+	// AcceptTLS is proxy.Admitter's Accept for a connection that needs the memory of TLS.
+	AcceptTLS(netip.Addr) (leave func(), err error)
+	// AwaitHandshake waits until there is CPU for the handshake of a connection, or returns a refusal.
+	AwaitHandshake(context.Context, netip.Addr) error
+	// HasViewer reports whether an address has an admitted viewer.
+	HasViewer(netip.Addr) bool
+	// NoteHealthCheck records that an address has sent a health check.
+	NoteHealthCheck(netip.Addr)
+}

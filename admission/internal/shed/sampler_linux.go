@@ -2,11 +2,8 @@ package shed
 
 import (
 	"os"
-	"runtime"
 	"strings"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"weir/proxy/cgroup"
 	"weir/proxy/host"
@@ -19,9 +16,8 @@ const (
 	manyFilesInterval = 5 * time.Second
 )
 
-// A resourceSampler measures the resource usage of this process. It is not safe for concurrent use.
+// A resourceSampler measures the memory and file descriptors of this process. It is not safe for concurrent use.
 type resourceSampler struct {
-	cpu         cpuSampleWindow
 	totalMemory float64 // bytes; 0 if unknown
 	open        int     // open files at the last count
 	counted     time.Time
@@ -29,48 +25,10 @@ type resourceSampler struct {
 
 func newSampler() func(time.Time) Utilization {
 	m := &resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
-	cpu, memory := cgroupStats{cgroup.Of("cpu")}, cgroupStats{cgroup.Of("memory")}
+	memory := cgroupStats{cgroup.Of("memory")}
 	return func(now time.Time) Utilization {
-		return Utilization{m.cpuPercent(cpu, now), m.memory(memory), m.files(now)}
+		return Utilization{m.memory(memory), m.files(now)}
 	}
-}
-
-// cpuPercent returns the CPU usage relative to GOMAXPROCS, or to the cgroup quota if that is lower. The runtime rounds
-// the quota up, and to at least 2.
-func (s *resourceSampler) cpuPercent(g cgroupStats, now time.Time) float64 {
-	var u unix.Rusage
-	if err := unix.Getrusage(unix.RUSAGE_SELF, &u); err != nil {
-		return unknown
-	}
-	used := time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	return s.cpu.add(cpuTimeSample{now, used}, min(float64(runtime.GOMAXPROCS(0)), g.cpuQuota()))
-}
-
-// A cpuSampleWindow holds the CPU time samples of the last five seconds, plus the one before.
-type cpuSampleWindow []cpuTimeSample
-
-// cpuTimeSample is one sample of the process's CPU time.
-type cpuTimeSample struct {
-	at   time.Time
-	used time.Duration // CPU time since the process started
-}
-
-const cpuSpan = 5 * time.Second
-
-// add records a sample and returns the usage of procs CPUs over the last five seconds, in percent. It returns unknown
-// during the first five seconds, when startup work would look like overload.
-func (w *cpuSampleWindow) add(t cpuTimeSample, procs float64) float64 {
-	*w = append(*w, t)
-	// Allow 5% for timer jitter, so that the window spans five ticks.
-	for len(*w) > 1 && t.at.Sub((*w)[1].at) >= cpuSpan-cpuSpan/20 {
-		*w = append((*w)[:0], (*w)[1:]...)
-	}
-	first := (*w)[0]
-	span := t.at.Sub(first.at)
-	if span < cpuSpan-cpuSpan/20 {
-		return unknown
-	}
-	return 100 * float64(t.used-first.used) / (float64(span) * procs)
 }
 
 // memory returns the memory usage in percent: of the cgroup limit, or without one, RSS relative to physical memory.

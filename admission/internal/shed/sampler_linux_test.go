@@ -15,31 +15,6 @@ import (
 	"weir/proxy/proxytest"
 )
 
-func TestCPUWindow(t *testing.T) {
-	var w cpuSampleWindow
-	f := func(at, used time.Duration, procs, want float64) {
-		t.Helper()
-		if got := w.add(cpuTimeSample{testTime.Add(at), used}, procs); math.Abs(got-want) > 0.01 {
-			t.Errorf("%v used after %v: %v %%, want %v", used, at, got, want)
-		}
-	}
-	s := time.Second
-	f(0, 0, 2, unknown)
-	f(1*s, 2*s, 2, unknown) // startup uses all CPUs
-	f(2*s, 4*s, 2, unknown)
-	f(3*s, 4*s, 2, unknown)
-	f(4*s, 4*s, 2, unknown)
-	f(5*s, 5*s, 2, 50)
-	f(6*s, 5*s, 2, 30)
-	f(7*s, 5*s, 2, 10)
-	f(8*s, 6*s, 0.5, 80)
-	f(20*s, 6*s, 1, 0)    // a late sample after a stall
-	f(21*s, 19*s, 1, 100) // averaged over 13 s, because the window is never shorter than five
-	if len(w) > 6 {
-		t.Errorf("%d samples are kept", len(w))
-	}
-}
-
 // writeGroup writes a file in a fake cgroup hierarchy.
 func writeGroup(t *testing.T, name, text string) {
 	t.Helper()
@@ -110,7 +85,7 @@ func TestCgroupCPUQuota(t *testing.T) {
 	f(true, "/y", math.Inf(1))
 }
 
-// The sampler reflects CPU time, open files and memory that this process adds.
+// The sampler reflects the open files and memory that this process adds.
 func TestSamplerMeasuresProcess(t *testing.T) {
 	debug.FreeOSMemory() // otherwise the allocation below may reuse resident pages
 	measure, now := newSampler(), time.Now()
@@ -119,10 +94,9 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 		return m.memory(cgroupStats{})
 	}
 	first, before := measure(now), own()
-	if first.CPU != unknown || first.Memory <= 0 || first.Memory > 100 || first.Files <= 0 || first.Files > 100 {
+	if first.Memory <= 0 || first.Memory > 100 || first.Files <= 0 || first.Files > 100 {
 		t.Fatalf("measured %+v", first)
 	}
-	burnCPU(t, 200*time.Millisecond)
 	for range 100 {
 		f, err := os.Open(os.DevNull)
 		if err != nil {
@@ -134,11 +108,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	for i := 0; i < len(held); i += os.Getpagesize() {
 		held[i] = 1
 	}
-	second := measure(now.Add(cpuSpan))
-	low := 100 * 0.2 / 5 / float64(runtime.GOMAXPROCS(0))
-	if second.CPU < low || second.CPU > 200 {
-		t.Errorf("%v %% of cpu, want %v at least", second.CPU, low)
-	}
+	second := measure(now.Add(manyFilesInterval))
 	if second.Files <= first.Files {
 		t.Errorf("%v %% of files after 100 more, %v before", second.Files, first.Files)
 	}
@@ -146,6 +116,33 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 		t.Errorf("%v %% of memory after 64 MiB more, %v before", after, before)
 	}
 	runtime.KeepAlive(held)
+}
+
+func TestCPUSampler(t *testing.T) {
+	root := t.TempDir()
+	s := cpuSampler{group: cgroupStats{cgroup.Group{Root: root, Path: "/pod/edge"}}, tasks: root + "/task", share: 1}
+	now, procs, last := testTime, float64(runtime.GOMAXPROCS(0)), CPUSample{}
+	f := func(allowed, share float64) {
+		t.Helper()
+		burnCPU(t, 2*schedstatInterval)
+		now = now.Add(time.Second)
+		got := s.sample(now)
+		if got.Allowed != allowed || got.Available != share*procs || got.Used < last.Used+2*schedstatInterval {
+			t.Errorf("%+v after %+v, want %v CPUs and a share of %v", got, last, allowed, share)
+		}
+		last = got
+	}
+	f(procs, 1) // neither cgroups nor scheduler statistics
+	writeGroup(t, root+"/pod/cpu.max", "25000 100000\n")
+	writeGroup(t, root+"/pod/edge/cpu.max", "max 100000\n")
+	writeGroup(t, root+"/task/1/schedstat", "100 0 3\n")
+	writeGroup(t, root+"/task/2/schedstat", "200 100 7\n")
+	f(0.25, 0.75)
+	writeGroup(t, root+"/pod/cpu.max", "50000 100000\n") // the pod has been resized, and has a busy neighbor
+	writeGroup(t, root+"/task/1/schedstat", "200 300 9\n")
+	f(0.5, 0.25)
+	proxytest.Must(t, os.RemoveAll(root+"/task/2"))
+	f(0.5, 0.25)
 }
 
 // burnCPU spins until the process has used d of CPU time.
@@ -220,3 +217,5 @@ func BenchmarkOpenFiles(b *testing.B) {
 	f("size", openFiles)
 	f("names", countFiles)
 }
+
+var testTime = time.Date(2020, 2, 29, 12, 0, 0, 0, time.UTC)

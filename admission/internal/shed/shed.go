@@ -1,4 +1,7 @@
-// Package shed measures the load of the process, and decides when new viewers are refused.
+// Package shed measures the load of the process, and decides when new viewers wait or are refused.
+//
+// Memory and file descriptors have watermarks. The CPU has a controller, which turns what is left of it into tokens for
+// new viewers and for their handshakes. docs/design/admission.md explains it.
 package shed
 
 import (
@@ -19,109 +22,199 @@ const (
 	shedHysteresis = 5                // percentage points below the limit at which shedding stops
 	unreadyDelay   = 10 * time.Second // shedding must last this long to fail readiness, to avoid flapping
 	unknown        = -1.0             // a Utilization value that has not been or cannot be measured
+
+	// A sample that is starvedDelay late shows that the process cannot keep its own timeouts.
+	starvedDelay = 500 * time.Millisecond
+	// expectedTTL is how long the viewers of an old process take to move to this one.
+	expectedTTL = 15 * time.Second
 )
 
 // A Utilization is the process's use of each resource, as a percentage of what is available to it.
-type Utilization struct{ CPU, Memory, Files float64 }
+type Utilization struct{ Memory, Files float64 }
 
 // Limits are the percentages of CPU, memory and file descriptors in use at which shedding starts. 0 disables a limit.
 type Limits struct{ CPU, Memory, Files int }
 
-// A Shedder refuses new viewers while the node is short of CPU, memory or file descriptors.
+// A Shedder paces new viewers by the remaining CPU, and refuses them while the node is short of memory or file
+// descriptors. Its functions and Expected may be set before Run.
 type Shedder struct {
-	Measure func(now time.Time) Utilization // called once a second; may be replaced before Run
-	log     *zap.Logger
-	isOver  map[string]bool // by resource; used only by Run
+	Measure    func(now time.Time) Utilization // called once a second
+	MeasureCPU func(now time.Time) CPUSample
+	Audience   func() Audience
+	Expected   int // viewers that were playing at the old process of an upgrade, and are known to fit
 
+	Viewers    Queue // a new viewer takes a token
+	Handshakes Queue // so does the connection of an unknown client
+
+	log    *zap.Logger
 	limits atomic.Pointer[Limits]
-	last   atomic.Pointer[Utilization]
-	state  atomic.Pointer[overloadState] // nil while not overloaded
+	state  atomic.Pointer[state]
+
+	// Used only by Run.
+	isOver                map[string]bool // by resource
+	history               history
+	startedAt, measuredAt time.Time
 }
 
-// An overloadState records why and since when new viewers are refused.
-type overloadState struct {
-	since  time.Time
-	reason string
+// A state is the result of a sample.
+type state struct {
+	Utilization
+	cpu             float64   // percent
+	shortage        string    // of memory or file descriptors
+	cpuShortage     string    // why newcomers are being refused for lack of CPU
+	overloadedSince time.Time // zero unless this process's own load leaves no room at all
+	dueAt           time.Time // of the next sample
+	starvedAt       time.Time
 }
 
-// New returns a shedder that refuses no viewer until Run has measured an overload.
+// New returns a shedder that delays and refuses no viewer before Run.
 func New(o Limits, log *zap.Logger) *Shedder {
-	ls := &Shedder{Measure: newSampler(), log: log, isOver: map[string]bool{}}
+	ls := &Shedder{
+		Measure: newSampler(), MeasureCPU: newCPUSampler(), Audience: func() Audience { return Audience{} },
+		log: log, isOver: map[string]bool{},
+	}
 	ls.SetLimits(o)
+	ls.state.Store(&state{Utilization: Utilization{unknown, unknown}, cpu: unknown})
+	ls.open()
 	return ls
 }
 
 // SetLimits replaces the limits, from the next sample on.
 func (ls *Shedder) SetLimits(l Limits) { ls.limits.Store(&l) }
 
-// Run samples resource usage once a second until ctx is done.
+// Run samples resource usage until ctx is done.
 func (ls *Shedder) Run(ctx context.Context) {
-	ls.update(time.Now())
-	for proxy.Sleep(ctx, time.Second) {
+	ls.startedAt = time.Now()
+	ls.update(ls.startedAt)
+	for proxy.Sleep(ctx, interval) {
 		ls.update(time.Now())
 	}
 }
 
 func (ls *Shedder) update(now time.Time) {
-	limits, used := ls.limits.Load(), ls.Measure(now)
-	ls.last.Store(&used)
-	reason := cmp.Or(
-		ls.check("cpu", used.CPU, float64(limits.CPU)),
-		ls.check("memory", used.Memory, float64(limits.Memory)),
-		ls.check("files", used.Files, float64(limits.Files)),
+	limits, s := ls.limits.Load(), *ls.state.Load()
+	if now.Sub(ls.measuredAt) >= time.Second {
+		s.Utilization, ls.measuredAt = ls.Measure(now), now
+	}
+	s.shortage = cmp.Or(
+		ls.check("memory", s.Memory, float64(limits.Memory)),
+		ls.check("files", s.Files, float64(limits.Files)),
 	)
-	if reason == "" {
-		ls.state.Store(nil)
-		return
+	next := sample{at: now, late: s.lateness(now), audience: ls.Audience()} // before the workers catch up in MeasureCPU
+	next.cpu = ls.MeasureCPU(now)
+	ls.history = ls.history.add(next)
+	if next.late+next.cpu.Delay > starvedDelay {
+		s.starvedAt = now
 	}
-	since := now
-	if s := ls.state.Load(); s != nil {
-		since = s.since
+	s.dueAt = time.Now().Add(interval)
+	isSaturated := ls.pace(&s, float64(limits.CPU))
+	switch {
+	case s.shortage == "" && !isSaturated:
+		s.overloadedSince = time.Time{}
+	case s.overloadedSince.IsZero():
+		s.overloadedSince = now
 	}
-	ls.state.Store(&overloadState{since, reason})
+	ls.state.Store(&s)
+}
+
+// pace refills the queues, and updates the CPU's part of s. It reports whether this process itself has used up the
+// target, which is in percent.
+func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
+	h, latest := ls.history, ls.history.latest()
+	s.cpu, s.cpuShortage = unknown, ""
+	if latest.cpu.Allowed > 0 {
+		s.cpu = 100 * h.usage(longWindow) / latest.cpu.Allowed
+	}
+	if target == 0 || s.cpu == unknown {
+		ls.open()
+		return false
+	}
+	newcomers := h.newcomers(target / 100)
+	if latest.at.Sub(ls.startedAt) < expectedTTL {
+		newcomers = max(newcomers, ls.Expected-latest.audience.Viewers)
+	}
+	// Handshakes run ahead, since some clients open two connections, and some request no stream.
+	ls.Handshakes.refill(max(4*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
+	ls.Viewers.refill(newcomers)
+
+	isSaturated = s.cpu >= target && h.room(target/100) == 0
+	isNearTarget := ls.isOver["cpu"] && s.cpu > lowWatermark(target) // keeps the log quiet
+	ls.setOver("cpu", isSaturated || isNearTarget || ls.Viewers.isRefusing() || ls.Handshakes.isRefusing(), s.cpu, target)
+	if ls.isOver["cpu"] {
+		s.cpuShortage = fmt.Sprintf("cpu at %.0f %% of at most %.0f, with a queueing delay of %v",
+			s.cpu, target, h.delay(longWindow).Round(time.Millisecond))
+	}
+	return isSaturated
+}
+
+// open switches pacing off until the next sample.
+func (ls *Shedder) open() {
+	ls.Viewers.refill(unlimited)
+	ls.Handshakes.refill(unlimited)
 }
 
 // check compares the use of a resource with its limit, and describes the overload or returns "". The hysteresis keeps
 // the node from flapping around the limit.
 func (ls *Shedder) check(resource string, percent, limit float64) string {
-	fields := []zap.Field{
-		zap.String("of", resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", limit),
-	}
-	switch wasOver := ls.isOver[resource]; {
-	case limit == 0:
-		ls.isOver[resource] = false
-	case !wasOver && percent >= limit:
-		ls.isOver[resource] = true
-		ls.log.Warn("overloaded, new viewers are refused", fields...)
-	case wasOver && percent <= limit-min(shedHysteresis, limit/2):
-		ls.isOver[resource] = false
-		ls.log.Info("no longer overloaded", fields...)
-	}
+	isOver := percent >= limit || ls.isOver[resource] && percent > lowWatermark(limit)
+	ls.setOver(resource, isOver && limit > 0, percent, limit)
 	if !ls.isOver[resource] {
 		return ""
 	}
 	return fmt.Sprintf("%s at %.0f %% of at most %.0f", resource, percent, limit)
 }
 
-// Reason returns why the node is overloaded, or "" if it is not.
-func (ls *Shedder) Reason() string {
-	if s := ls.state.Load(); s != nil {
-		return s.reason
+func lowWatermark(limit float64) float64 { return limit - min(shedHysteresis, limit/2) }
+
+// setOver records whether viewers are refused for lack of a resource, and logs a change.
+func (ls *Shedder) setOver(resource string, isOver bool, percent, limit float64) {
+	if ls.isOver[resource] == isOver {
+		return
 	}
-	return ""
+	ls.isOver[resource] = isOver
+	fields := []zap.Field{
+		zap.String("of", resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", limit),
+	}
+	if isOver {
+		ls.log.Warn("overloaded, new viewers are refused", fields...)
+	} else {
+		ls.log.Info("no longer overloaded", fields...)
+	}
+}
+
+// Shortage returns why all new viewers are refused without a wait, or "" if they are not.
+func (ls *Shedder) Shortage() string { return ls.state.Load().shortage }
+
+// Reason returns why the node is overloaded, or "" if it is not.
+func (ls *Shedder) Reason() string { return ls.state.Load().reason() }
+
+func (s *state) reason() string { return cmp.Or(s.cpuShortage, s.shortage) }
+
+// IsStarved reports whether the process has recently run so late that a timeout may be its own fault.
+func (ls *Shedder) IsStarved() bool {
+	s := ls.state.Load()
+	return s.lateness(time.Now()) > starvedDelay || time.Since(s.starvedAt) < longWindow
+}
+
+// lateness returns by how much the next sample is overdue.
+func (s *state) lateness(now time.Time) time.Duration {
+	if s.dueAt.IsZero() {
+		return 0
+	}
+	return max(now.Sub(s.dueAt), 0)
 }
 
 // IsOutOfFiles reports whether half of the descriptors above their limit are in use too. Then even current viewers get
 // no new connection.
 func (ls *Shedder) IsOutOfFiles() bool {
-	used, limit := ls.last.Load(), ls.limits.Load().Files
-	return used != nil && limit > 0 && used.Files >= float64(limit+100)/2
+	used, limit := ls.state.Load(), ls.limits.Load().Files
+	return limit > 0 && used.Files >= float64(limit+100)/2
 }
 
 // Ready returns an error once the node has been overloaded for unreadyDelay.
 func (ls *Shedder) Ready() error {
-	if s := ls.state.Load(); s != nil && time.Since(s.since) > unreadyDelay {
-		return &proxy.Refusal{Reason: proxy.Overloaded, Err: errors.New(s.reason)}
+	if s := ls.state.Load(); !s.overloadedSince.IsZero() && time.Since(s.overloadedSince) > unreadyDelay {
+		return &proxy.Refusal{Reason: proxy.Overloaded, Err: errors.New(s.reason())}
 	}
 	return nil
 }
@@ -133,18 +226,16 @@ type Status struct {
 	Files    *float64 `json:"files_percent,omitempty"`  // of RLIMIT_NOFILE
 	Shedding bool     `json:"shedding"`
 	Why      string   `json:"why,omitempty"`
+	Waiting  int      `json:"waiting,omitempty"` // viewers and handshakes
 }
 
 // Status returns the last sample, and the state of shedding.
 func (ls *Shedder) Status() Status {
-	var st Status
-	if l := ls.last.Load(); l != nil {
-		st.CPU, st.Memory, st.Files = roundPercent(l.CPU), roundPercent(l.Memory), roundPercent(l.Files)
+	s := ls.state.Load()
+	return Status{
+		CPU: roundPercent(s.cpu), Memory: roundPercent(s.Memory), Files: roundPercent(s.Files),
+		Shedding: s.reason() != "", Why: s.reason(), Waiting: ls.Viewers.Len() + ls.Handshakes.Len(),
 	}
-	if s := ls.state.Load(); s != nil {
-		st.Shedding, st.Why = true, s.reason
-	}
-	return st
 }
 
 // roundPercent rounds a percentage to one decimal place. It returns nil for unknown.

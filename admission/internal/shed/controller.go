@@ -1,0 +1,163 @@
+package shed
+
+import (
+	"math"
+	"time"
+)
+
+const (
+	interval = 250 * time.Millisecond // between two samples
+
+	// A viewer's cost shows in the CPU usage within shortWindow. longWindow covers the bursts of segmented streams, so
+	// that a lull between two segments does not look like room.
+	shortWindow = time.Second
+	longWindow  = 5 * time.Second
+
+	// maxViewerCost is the cost of an expensive viewer, in CPUs. With few viewers the average is higher, but it is then
+	// mostly the cost of the inputs.
+	maxViewerCost = 0.003
+	// maxDelay is the queueing delay at which no more viewers are admitted. Players stall at about three times that.
+	maxDelay = 120 * time.Millisecond
+	// Below lightLoad, delays are not caused by viewers, and a refusal would not shorten them.
+	lightLoad = 0.1
+
+	// The fractions by which the audience may grow per shortWindow.
+	maxGrowth       = 2
+	minGrowth       = 0.04 // just below the target, where the newcomers' own start is most of what keeps the usage up
+	contendedGrowth = 0.1  // while other processes compete for the CPU
+	batchedGrowth   = 0.15 // beyond the target
+
+	// fullTarget is the lowest target that asks for the whole CPU. Batching only sets in there.
+	fullTarget = 0.95
+	// ceilingTTL is how long the audience stops growing beyond the target once the delay has reached maxDelay.
+	ceilingTTL = time.Minute
+
+	// handshakeBudget is the number of handshakes per second and CPU that may end in a refusal: about a tenth of it.
+	handshakeBudget = 80
+)
+
+// A CPUSample is what the process has had of the CPU. The zero value stands for a system that does not report it.
+type CPUSample struct {
+	Used      time.Duration // since the process started
+	Allowed   float64       // CPUs, by GOMAXPROCS and the cgroup's quota
+	Available float64       // CPUs that it would get if all its threads asked; an underestimate
+	Delay     time.Duration // for which a goroutine that is ready has to wait behind the others
+}
+
+// An Audience describes the admitted viewers.
+type Audience struct {
+	Viewers int
+	Batched int           // those that get several frames in one write when the edge is busy
+	Delay   time.Duration // for which their media has been waiting to be sent
+}
+
+type sample struct {
+	at        time.Time
+	late      time.Duration // by which its timer has fired
+	cpu       CPUSample
+	audience  Audience
+	ceilingAt time.Time // when the delay last reached maxDelay
+}
+
+// A history holds the samples of longWindow, the oldest first.
+type history []sample
+
+// add returns h with a new sample.
+func (h history) add(s sample) history {
+	if len(h) > 0 {
+		s.ceilingAt = h.latest().ceilingAt
+	}
+	h = append(h, s).last(longWindow)
+	if h.timeliness() == 0 {
+		h[len(h)-1].ceilingAt = s.at
+	}
+	return h
+}
+
+// last returns the samples that span at least d, or all.
+func (h history) last(d time.Duration) history {
+	for len(h) > 1 && h.latest().at.Sub(h[1].at) >= d-interval/2 {
+		h = h[1:]
+	}
+	return h
+}
+
+func (h history) latest() sample { return h[len(h)-1] }
+
+// usage returns the mean number of CPUs in use during the last d.
+func (h history) usage(d time.Duration) float64 {
+	first, last := h.last(d)[0], h.latest()
+	return float64(last.cpu.Used-first.cpu.Used) / float64(max(last.at.Sub(first.at), d-interval/2))
+}
+
+// delay returns the mean queueing delay during the last d.
+func (h history) delay(d time.Duration) time.Duration {
+	var sum time.Duration
+	for _, s := range h.last(d) {
+		sum += max(s.late+s.cpu.Delay, s.audience.Delay)
+	}
+	return sum / time.Duration(len(h.last(d)))
+}
+
+// settled returns the number of viewers whose cost shows in the CPU usage.
+func (h history) settled() int {
+	n := h.latest().audience.Viewers
+	for _, s := range h.last(shortWindow) {
+		n = min(n, s.audience.Viewers)
+	}
+	return n
+}
+
+// isLight reports whether the process has little to do.
+func (h history) isLight() bool { return h.load() < lightLoad*h.latest().cpu.Allowed }
+
+// load returns the number of CPUs that the settled viewers need.
+func (h history) load() float64 { return max(h.usage(shortWindow), h.usage(longWindow)) }
+
+// timeliness falls from 1 to 0 as the queueing delay approaches maxDelay, like a scaled trigger of Envoy.
+func (h history) timeliness() float64 {
+	if h.isLight() {
+		return 1
+	}
+	delay := max(h.delay(shortWindow), h.delay(longWindow))
+	return max(1-float64(delay)/float64(maxDelay), 0)
+}
+
+// spare returns the number of CPUs that are left for newcomers. target is a fraction of the allowed CPUs.
+func (h history) spare(target float64) float64 {
+	cpu, load := h.latest().cpu, h.load()
+	spare := target*cpu.Allowed - load
+	switch {
+	case h.usage(interval) >= target*cpu.Allowed: // the last newcomers are still filling their buffers
+		return 0
+	case h.isLight():
+		return spare
+	}
+	return min(spare, max(target*cpu.Available-load, contendedGrowth*load))
+}
+
+// room returns the number of viewers that fit beside the settled ones.
+func (h history) room(target float64) (room float64) {
+	if spare := h.spare(target); spare > 0 {
+		growth := min(max(spare/h.load(), minGrowth), maxGrowth)
+		room = max(spare/maxViewerCost, growth*float64(h.settled()))
+	}
+	if s := h.latest(); target >= fullTarget && s.at.Sub(s.ceilingAt) > ceilingTTL {
+		// Beyond the target only the delay gives warning, and late, so it counts twice.
+		room = max(room, h.timeliness()*batchedGrowth*float64(s.audience.Batched))
+	}
+	return room * h.timeliness()
+}
+
+// newcomers returns the number of viewers to admit until the next sample. Those that have just been admitted have used
+// a part of the room. One step takes at most a third of it, in case the newcomers cost more than the others.
+func (h history) newcomers(target float64) int {
+	unsettled := h.latest().audience.Viewers - h.settled()
+	room := int(math.Round(h.room(target)))
+	return max(min(room-unsettled, (room+2)/3), 0)
+}
+
+// spareHandshakes returns the number of handshakes to allow until the next sample, beyond those of the newcomers.
+func (h history) spareHandshakes() int {
+	return 1 + int(handshakeBudget*h.latest().cpu.Allowed*interval.Seconds()*h.timeliness())
+}

@@ -1,0 +1,185 @@
+package shed
+
+import (
+	"cmp"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"go.uber.org/zap"
+)
+
+// A workload describes a simulated edge with two CPUs. Costs are in CPUs.
+type workload struct {
+	target    int
+	inputs    float64       // the cost without viewers
+	viewer    float64       // the cost of one
+	prebuffer float64       // seconds of media that a viewer gets at once
+	lead      time.Duration // between its admission and its first media
+	available float64       // what other processes leave; 0 for all
+	batchable float64       // the fraction of a viewer's cost that is paid per write, not per byte
+	expected  int
+}
+
+// A simulatedEdge queues the work for which it has no CPU.
+type simulatedEdge struct {
+	*Shedder
+	workload
+	t *testing.T
+
+	mu                        sync.Mutex
+	admitted, playing, failed int
+	used, backlog             float64 // CPU seconds
+	longestDelay, longestWait time.Duration
+	wasUnready                bool
+}
+
+func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		w.available = cmp.Or(w.available, 2)
+		e := &simulatedEdge{Shedder: New(Limits{CPU: w.target}, zap.NewNop()), workload: w, t: t}
+		e.Measure = func(time.Time) Utilization { return Utilization{} }
+		e.MeasureCPU, e.Audience, e.Expected = e.work, e.audience, w.expected
+		go e.Run(t.Context())
+		<-time.After(6 * time.Second)
+		test(e)
+	})
+}
+
+func (e *simulatedEdge) audience() Audience {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.batchable > 0 {
+		return Audience{Viewers: e.admitted, Batched: e.admitted}
+	}
+	return Audience{Viewers: e.admitted}
+}
+
+// work does that of one interval.
+func (e *simulatedEdge) work(time.Time) CPUSample {
+	const frame, steps = 0.04, 25
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	for range steps {
+		writes := frame / max(frame, 2*e.backlog/e.available) // per frame
+		demand := e.inputs + float64(e.playing)*e.viewer*(1-e.batchable+e.batchable*writes)
+		e.backlog += demand * interval.Seconds() / steps
+		done := min(e.backlog, e.available*interval.Seconds()/steps)
+		e.used, e.backlog = e.used+done, e.backlog-done
+	}
+	delay := seconds(e.backlog / e.available)
+	e.longestDelay, e.wasUnready = max(e.longestDelay, delay), e.wasUnready || e.Ready() != nil
+	return CPUSample{Used: seconds(e.used), Allowed: 2, Available: e.available * 0.7, Delay: delay}
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// arrive has n viewers try once, and returns when all have played for a while.
+func (e *simulatedEdge) arrive(n int, over time.Duration) {
+	var wg sync.WaitGroup
+	for range n {
+		wg.Go(e.view)
+		<-time.After(over / time.Duration(n))
+	}
+	wg.Wait()
+	<-time.After(time.Minute + interval/2)
+	synctest.Wait()
+}
+
+func (e *simulatedEdge) view() {
+	began := time.Now()
+	isAdmitted := e.Handshakes.Await(e.t.Context(), 0) && e.Viewers.Await(e.t.Context(), time.Since(began))
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.longestWait = max(e.longestWait, time.Since(began))
+	if !isAdmitted {
+		e.failed++
+		return
+	}
+	e.admitted++
+	time.AfterFunc(e.lead, func() {
+		e.mu.Lock()
+		defer e.mu.Unlock()
+		e.playing++
+		e.backlog += e.viewer * e.prebuffer
+	})
+}
+
+func TestCrowdThatFitsIsAdmitted(t *testing.T) {
+	f := func(name string, w workload, n int, over, maxWait time.Duration) {
+		t.Helper()
+		simulate(t, w, func(e *simulatedEdge) {
+			e.arrive(n, over)
+			if e.failed > 0 || e.longestWait > maxWait || e.wasUnready {
+				t.Errorf("%s: %d refused, longest wait %v, unready: %v", name, e.failed, e.longestWait, e.wasUnready)
+			}
+		})
+	}
+	f("HLS", workload{target: 95, viewer: 0.001, prebuffer: 5}, 1200, 2*time.Second, burstTimeout*3/2)
+	f("radio", workload{target: 95, viewer: 0.0001}, 5000, time.Second, 4*time.Second)
+	f("a class", workload{target: 95, viewer: 0.001}, 200, 0, 0)
+	f("a recorder's video wall", workload{target: 95, inputs: 1.2, viewer: 0.001}, 64, 0, 2*time.Second)
+	f("a busy machine", workload{target: 95, available: 0.1, viewer: 0.001, prebuffer: 5}, 50, 4*time.Second, 0)
+	f("an upgrade", workload{target: 95, viewer: 0.001, expected: 1800}, 1800, time.Second, 0)
+	f("switched off", workload{viewer: 0.001}, 5000, time.Second, 0)
+}
+
+// However long a crowd presses, the edge fills up, and its viewers stay less than a small buffer behind.
+func TestEdgeFindsItsCapacity(t *testing.T) {
+	f := func(name string, w workload, low, high int) {
+		t.Helper()
+		simulate(t, w, func(e *simulatedEdge) {
+			e.arrive(20000, time.Minute)
+			if e.admitted < low || e.admitted > high {
+				t.Errorf("%s: %d viewers, want %d to %d", name, e.admitted, low, high)
+			}
+			if e.longestDelay > 1500*time.Millisecond || e.longestWait > (burstTimeout+standingTimeout)*3/2 {
+				t.Errorf("%s: media was %v late, and a newcomer waited for %v", name, e.longestDelay, e.longestWait)
+			}
+			if w.available > 0 && e.wasUnready {
+				t.Errorf("%s: the edge was unready", name)
+			}
+		})
+	}
+	f("HLS", workload{target: 95, viewer: 0.001, prebuffer: 5}, 1800, 2000)
+	f("distant viewers", workload{target: 95, viewer: 0.001, prebuffer: 3, lead: time.Second / 2}, 1800, 2000)
+	f("expensive viewers", workload{target: 95, viewer: 0.006}, 300, 333)
+	f("a lower target", workload{target: 50, viewer: 0.001, batchable: 0.7}, 950, 1100)
+	f("a busy neighbor", workload{target: 95, available: 1, viewer: 0.001, prebuffer: 5}, 800, 1020)
+	f("batching", workload{target: 95, viewer: 0.001, batchable: 0.7}, 3000, 6000)
+	f("RTSP that gains little by batching", workload{target: 95, viewer: 0.001, batchable: 0.2}, 1900, 2500)
+}
+
+func TestSaturatedEdgeRefusesQuicklyAndIsUnready(t *testing.T) {
+	simulate(t, workload{target: 50, inputs: 1.5}, func(e *simulatedEdge) {
+		if err := e.Ready(); err != nil {
+			t.Errorf("after 6 s: %v", err)
+		}
+		e.arrive(10, 0)
+		if e.failed != 10 || e.longestWait > standingTimeout {
+			t.Errorf("%d refused after %v", e.failed, e.longestWait)
+		}
+		const want = "cpu at 75 % of at most 50, with a queueing delay of 0s"
+		if s := e.Status(); e.Ready() == nil || s.Why != want || *s.CPU != 75 {
+			t.Errorf("ready: %v; status %+v", e.Ready(), s)
+		}
+		e.SetLimits(Limits{CPU: 95})
+		<-time.After(interval)
+		e.arrive(10, 0)
+		if e.admitted != 10 || e.Ready() != nil || e.Reason() != "" {
+			t.Errorf("with a higher target: %d admitted, %v, %q", e.admitted, e.Ready(), e.Reason())
+		}
+	})
+}
+
+func TestStarvation(t *testing.T) {
+	for inputs, want := range map[float64]bool{2: false, 3: true} {
+		simulate(t, workload{inputs: inputs}, func(e *simulatedEdge) {
+			if e.IsStarved() != want {
+				t.Errorf("a demand of %v CPUs: starved is %v", inputs, !want)
+			}
+		})
+	}
+}

@@ -1,0 +1,128 @@
+package admission
+
+import (
+	"cmp"
+	"context"
+	"net/netip"
+	"slices"
+	"time"
+
+	"weir/admission/addresses"
+	"weir/admission/internal/shed"
+	"weir/proxy"
+	"weir/proxy/optional"
+)
+
+// maxPrioritized bounds the remembered addresses of encoders, of health checks, and of delayed handshakes.
+const maxPrioritized = 4096
+
+// errMustWait says that a new viewer is within all limits, but has to wait for CPU.
+var errMustWait = &proxy.Refusal{Reason: proxy.Overloaded}
+
+var _ optional.ConnPrioritizer = (*Gate)(nil)
+
+// checkNewViewer applies load shedding, pacing and rate limits. It is called for each new viewer that is within the
+// viewer and bandwidth limits.
+func (g *Gate) checkNewViewer(id *viewerIdentity) error {
+	if reason := cmp.Or(g.shedder.Shortage(), g.connections.shortage()); reason != "" {
+		return refuseForLoad(reason)
+	}
+	rates, now := g.policy().rates, time.Now()
+	if err := rates.check(id.client, now); err != nil {
+		return err
+	}
+	if !id.hasWaited && !g.shedder.Viewers.TryTake() {
+		return errMustWait
+	}
+	return rates.take(id.client, now)
+}
+
+func refuseForLoad(reason string) *proxy.Refusal {
+	return refuseWithRetry(proxy.Overloaded, reason, 5*time.Second, 10*time.Second)
+}
+
+func (g *Gate) refuseForCPU() error {
+	return refuseForLoad(cmp.Or(g.shedder.Reason(), "no cpu is left for a new viewer (-admission.shed-cpu)"))
+}
+
+// awaitCPU waits until there is CPU for a new viewer, or returns a refusal. The wait for its handshake counts too.
+func (g *Gate) awaitCPU(ctx context.Context, a netip.Addr) error {
+	waited, _ := g.handshakeWaits.Peek(a)
+	g.handshakeWaits.Remove(a)
+	if !g.shedder.Viewers.Await(ctx, waited) {
+		return g.refuseForCPU()
+	}
+	return nil
+}
+
+// AwaitHandshake implements [optional.ConnPrioritizer].
+func (g *Gate) AwaitHandshake(ctx context.Context, a netip.Addr) error {
+	if g.hasPriority(a) || g.shedder.Handshakes.TryTake() {
+		g.handshakeWaits.Remove(a)
+		return nil
+	}
+	began := time.Now()
+	if !g.shedder.Handshakes.Await(ctx, 0) && !g.hasPriority(a) { // it may have been admitted on another connection
+		return g.countRefusal(g.refuseForCPU())
+	}
+	g.handshakeWaits.Add(a, time.Since(began))
+	return nil
+}
+
+// HasViewer implements [optional.ConnPrioritizer].
+func (g *Gate) HasViewer(a netip.Addr) bool { return g.slots.hasClient(addresses.Client(a)) }
+
+// NoteHealthCheck implements [optional.ConnPrioritizer].
+func (g *Gate) NoteHealthCheck(a netip.Addr) { g.checkers.Add(addresses.Client(a), struct{}{}) }
+
+// hasPriority reports whether the connections of an address come before those of newcomers.
+func (g *Gate) hasPriority(a netip.Addr) bool {
+	client := addresses.Client(a)
+	isRemembered := g.encoders.Contains(client) || g.checkers.Contains(client)
+	return isRemembered || g.HasViewer(a) || g.connections.exempt.contains(a)
+}
+
+// isAwaitedEncoder reports whether v publishes a stream that has viewers at any edge.
+func (g *Gate) isAwaitedEncoder(v *proxy.Viewer) bool {
+	if !v.Publish {
+		return false
+	}
+	paths := []string{v.Path, v.LoggedPath()}
+	if v.Ladder != nil {
+		paths = slices.Concat(paths, v.Ladder.Ladders, v.Ladder.Members)
+	}
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	return slices.ContainsFunc(paths, func(path string) bool { return g.slots.clusterCount(countByStream, path) > 0 })
+}
+
+// IsStarved reports whether the process has recently had so little CPU that a timeout may be its own fault.
+func (g *Gate) IsStarved() bool { return g.shedder.IsStarved() }
+
+// ViewerCount returns the viewers and publishers that count at this edge.
+func (g *Gate) ViewerCount() int { return g.slots.audience().Viewers }
+
+func (st *viewerSlotTable) audience() shed.Audience {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	return shed.Audience{Viewers: st.counted, Batched: st.batched}
+}
+
+// isBatched reports whether the viewer costs one write per frame, but gets all frames that are due in one. The other
+// protocols join frames at any load, or pay per byte.
+func (v *viewerSlot) isBatched() bool { return v.protocol == "rtsp" && !v.isPublisher() }
+
+// newShedder returns a shedder for the viewers in slots.
+func newShedder(cfg *Config, slots *viewerSlotTable) *shed.Shedder {
+	s := shed.New(cfg.shedLimits(), cfg.Log.Named("admission"))
+	s.Expected = cfg.ExpectedViewers
+	s.Audience = func() shed.Audience {
+		a := slots.audience()
+		if cfg.FanoutDelay != nil {
+			a.Delay = cfg.FanoutDelay()
+		}
+		return a
+	}
+	slots.onRemove = s.Viewers.Refund // so that requests for a stream that has not started use up nothing
+	return s
+}
