@@ -20,8 +20,8 @@ type Admitter interface {
 	// Check applies address lists, rate limits, credentials and the authorization hook to a request, and stores the
 	// results in v. It may block. It does not reserve a viewer slot; Admit does.
 	Check(ctx context.Context, v *Viewer) error
-	// Admit reserves a slot for a viewer that has passed Check. It blocks only before it refuses an HTTP viewer in a
-	// cluster, for a fraction of a second.
+	// Admit reserves a slot for a viewer that has passed Check. A new viewer may have to wait for a few seconds, until
+	// there is CPU for it.
 	Admit(ctx context.Context, v *Viewer) (Ticket, error)
 	// Offend reports that another component has refused a request from the address. Too many such reports may get the
 	// address banned. Offend never blocks.
@@ -258,6 +258,10 @@ func WithViewer(ctx context.Context, v *Viewer) context.Context {
 }
 
 // ViewerFrom returns the Viewer in ctx. If there is none, as for a request made through Fetch, it returns an empty one.
+//
+// Inlining would reserve that Viewer in the stack frame of every caller, and make the stacks of HTTP/2 requests grow.
+//
+//go:noinline
 func ViewerFrom(ctx context.Context) *Viewer {
 	if v, ok := ctx.Value(viewerKey{}).(*Viewer); ok {
 		return v

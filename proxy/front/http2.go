@@ -62,7 +62,7 @@ func (w *http2Writer) Write(b []byte) (int, error) {
 
 func (w *http2Writer) write(b []byte) (n int, err error) {
 	w.unflushed = true
-	if w.hasDeadline.Load() {
+	if isBuffered := w.written <= http2Tail; isBuffered || w.hasDeadline.Load() {
 		return w.ResponseWriter.Write(b)
 	}
 	defer w.stopTimer()

@@ -11,6 +11,8 @@ import (
 const (
 	// batchSize is the number of bytes at which a batch of TLS records is sent.
 	batchSize = 64 << 10
+	// smallBatchSize holds a playlist or a header. Thousands of viewers can be in the middle of one at a time.
+	smallBatchSize = 6 << 10
 	// The size of the largest TLS record, and of its plaintext (RFC 5246 §6.2).
 	maxRecordSize    = 5 + maxRecordPayload + 2<<10
 	maxRecordPayload = 16 << 10
@@ -22,8 +24,9 @@ const (
 )
 
 var (
-	batchPool  = sync.Pool{New: func() any { return new([batchSize + maxRecordSize]byte) }}
-	recordPool = sync.Pool{New: func() any { return new([maxRecordPayload]byte) }}
+	batchPool      = sync.Pool{New: func() any { return new([batchSize + maxRecordSize]byte) }}
+	smallBatchPool = sync.Pool{New: func() any { return new([smallBatchSize]byte) }}
+	recordPool     = sync.Pool{New: func() any { return new([maxRecordPayload]byte) }}
 )
 
 // A recordBatcher sits below TLS, and joins records into fewer writes while more are known to follow. crypto/tls writes
@@ -35,7 +38,7 @@ type recordBatcher struct {
 
 	turn  chan struct{} // capacity 1; orders the writes and guards the fields below, but Close does not wait for it
 	late  int           // batches that have waited for batchDelay, since the announced bytes were last complete
-	batch []byte        // from batchPool, or nil
+	batch []byte        // from one of the pools, or nil
 	timer *time.Timer
 	err   error // of the first failed write
 }
@@ -70,7 +73,8 @@ func (b *recordBatcher) Write(p []byte) (int, error) {
 	case b.batch == nil:
 		b.begin()
 	}
-	if b.batch = append(b.batch, p...); isLast || len(b.batch) >= batchSize {
+	b.append(p)
+	if isLast || len(b.batch) >= batchSize {
 		if err := b.flush(); err != nil {
 			return 0, err
 		}
@@ -80,7 +84,7 @@ func (b *recordBatcher) Write(p []byte) (int, error) {
 
 // begin starts a batch. The caller has the turn.
 func (b *recordBatcher) begin() {
-	b.batch = batchPool.Get().(*[batchSize + maxRecordSize]byte)[:0]
+	b.batch = smallBatchPool.Get().(*[smallBatchSize]byte)[:0]
 	if b.timer == nil {
 		b.timer = time.AfterFunc(batchDelay, b.flushLate)
 	} else {
@@ -107,8 +111,25 @@ func (b *recordBatcher) flush() error {
 	}
 	b.timer.Stop()
 	_, b.err = b.conn.Write(b.batch)
-	poison.Fill(b.batch)
-	batchPool.Put((*[batchSize + maxRecordSize]byte)(b.batch[:batchSize+maxRecordSize]))
+	recycleBatch(b.batch)
 	b.batch = nil
 	return b.err
+}
+
+// append adds a record to the batch. The caller has the turn.
+func (b *recordBatcher) append(p []byte) {
+	if small := b.batch; len(small)+len(p) > cap(small) {
+		b.batch = append(batchPool.Get().(*[batchSize + maxRecordSize]byte)[:0], small...)
+		recycleBatch(small)
+	}
+	b.batch = append(b.batch, p...)
+}
+
+func recycleBatch(batch []byte) {
+	poison.Fill(batch)
+	if cap(batch) == smallBatchSize {
+		smallBatchPool.Put((*[smallBatchSize]byte)(batch[:smallBatchSize]))
+	} else {
+		batchPool.Put((*[batchSize + maxRecordSize]byte)(batch[:batchSize+maxRecordSize]))
+	}
 }

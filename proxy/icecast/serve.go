@@ -23,6 +23,10 @@ func Serve(next http.Handler, w http.ResponseWriter, r *http.Request, listeners 
 		next.ServeHTTP(w, r)
 		return
 	}
+	page.serve(next, w, r, listeners)
+}
+
+func (page Page) serve(next http.Handler, w http.ResponseWriter, r *http.Request, listeners ListenersFunc) {
 	held := &pageWriter{ResponseWriter: w}
 	next.ServeHTTP(held, r)
 	if !held.isHolding {

@@ -39,6 +39,10 @@ func (g *gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 	if err != nil || v.Protocol == "http" {
 		return t, err
 	}
+	return g.newSession(t, v), nil
+}
+
+func (g *gate) newSession(t proxy.Ticket, v *proxy.Viewer) *session {
 	s := &session{Ticket: t, recorder: g.recorder, record: NewRecord(v)}
 	s.record.Method, s.record.Status, s.record.Trace = "PLAY", 200, &s.trace
 	if v.Publish {
@@ -47,7 +51,7 @@ func (g *gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 	if isViewer(v) {
 		g.recorder.symptoms.countServed(v)
 	}
-	return s, nil
+	return s
 }
 
 // A session is a ticket that records its session when it is closed.
