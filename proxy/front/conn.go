@@ -34,6 +34,8 @@ type conn struct {
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written
 	closed      atomic.Bool
+	hasServed   atomic.Bool // an HTTP request has succeeded
+	isRefused   atomic.Bool // it counts toward maxRefusedConns
 	resets      atomic.Bool // see setResetOnClose
 
 	deadline writeDeadlineState
@@ -153,6 +155,7 @@ func (c *conn) Close() error {
 	err := c.Conn.Close()
 	if !c.closed.Swap(true) {
 		c.l.open.Add(-1)
+		c.clearRefused()
 		c.release()
 	}
 	return err

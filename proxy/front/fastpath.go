@@ -361,6 +361,7 @@ func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy, rec *
 		}
 	}
 	rec.SetFastResponse(h)
+	c.markServed()
 	if c.f.outcomes != nil {
 		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], outcome.IDHeader+": "...)
 		h.Header = append(rec.ID.AppendTo(h.Header), "\r\n\r\n"...)

@@ -45,6 +45,7 @@ import (
 	"weir/proxy/httprule"
 	"weir/proxy/icecast"
 	"weir/proxy/inherit"
+	"weir/proxy/optional"
 	"weir/proxy/outcome"
 	"weir/proxy/roster"
 	"weir/proxy/rtsp"
@@ -61,6 +62,9 @@ type Config struct {
 	Estate  *inherit.State                  // inherited listeners; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
+
+	// Priority is the part of admission control that protects playing viewers from a crowd. It may be nil.
+	Priority optional.ConnPrioritizer
 
 	// Ready returns why the node is not ready for viewers, or nil. It decides the health checks on the viewers' ports.
 	// The error of an overload is a [proxy.Refusal] with that reason. Ready may be nil.
@@ -118,6 +122,9 @@ var (
 
 // New loads the certificate and binds the listeners.
 func New(cfg Config) (*Front, error) {
+	if cfg.Priority == nil {
+		cfg.Priority = equalPriority{cfg.Gate}
+	}
 	f := &Front{
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
 		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1), outcomes: outcome.Of(cfg.Gate),

@@ -99,6 +99,7 @@ func isHTTPHealthCheck(r *http.Request) bool {
 // serveHTTPHealthCheck responds to a health check on c, which is nil for HTTP/2. Anyone may send one, so the
 // response has no cause.
 func (f *Front) serveHTTPHealthCheck(w http.ResponseWriter, r *http.Request, c *conn) {
+	f.cfg.Priority.NoteHealthCheck(remoteAddr(r).Addr())
 	w.Header().Set("Cache-Control", "no-store")
 	if f.healthRefusal(c, r.URL.Query()) != nil {
 		http.Error(w, "not ready", http.StatusServiceUnavailable)
@@ -125,6 +126,7 @@ func (f *Front) optionsRefusal(req *wire.Request, c *conn) *proxy.Refusal {
 	if !isRTSPHealthCheck(req) {
 		return nil
 	}
+	f.cfg.Priority.NoteHealthCheck(addrPort(c.remote).Addr())
 	var query url.Values
 	if u, err := req.Target(); err == nil {
 		query = u.Query()

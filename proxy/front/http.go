@@ -29,6 +29,9 @@ func (f *Front) httpServer(ctx context.Context) *http.Server {
 		ReadHeaderTimeout: f.cfg.FirstByte,
 		IdleTimeout:       f.cfg.Idle,
 		MaxHeaderBytes:    maxHTTPHeader,
+		// Request IDs, dates and ETags never repeat, but would keep HPACK's dynamic table full: 10 KB per connection.
+		// No entry fits in one byte, and 0 stands for the default.
+		HTTP2: &http.HTTP2Config{MaxEncoderHeaderTableSize: 1},
 		// The built-in handler for "OPTIONS *" waits for a body without a timeout.
 		DisableGeneralOptionsHandler: true,
 		BaseContext:                  func(net.Listener) context.Context { return ctx },
@@ -108,6 +111,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	defer f.outcomes.Add(rec)
 	switch {
 	case err != nil:
+		keepAlivePolicy{f, clientConn(r)}.refuse(proxy.Refused(err), w.Header())
 		refuse(refusalWriter{w, rules, rec}, r, err)
 	case answer.Action != httprule.Serve:
 		f.respond(refusalWriter{w, rules, rec}, r, v, answer)
@@ -156,13 +160,12 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 }
 
 // serve passes an admitted request to the handler.
+//
+// Each HTTP/2 request starts on a new, small stack, and every doubling of it costs a tenth of a 2 KB hit. The functions
+// from here to the cache therefore keep rare cases out of their frames, and together stay below 8 KiB.
 func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules httprule.Editor, rec *outcome.Record) {
 	v := rules.Viewer
-	raw := upstreamPath(proxy.RawPath(r.URL, path), path, v)
-	*r.URL = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: r.URL.ForceQuery}
-	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
-		w.Header()[proxy.PathHeader] = []string{raw}
-	}
+	setTarget(w.Header(), r.URL, path, v)
 	policy := newCachePolicy(r, v, rules)
 	stripCredentials(r, v.Taken)
 	rules.Rules.DropHeaders(r.Header)
@@ -178,7 +181,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	defer s.closeOnPanic()
 	s.guard = responseGuard{
 		ResponseWriter: w, ctx: ctx, socket: s.socket, isHead: r.Method == http.MethodHead,
-		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy, outcome: rec,
+		isHTTP10: !r.ProtoAtLeast(1, 1), cachePolicy: policy, keepAlive: keepAlivePolicy{f, clientConn(r)}, outcome: rec,
 	}
 	isComplete := false
 	defer func() { s.guard.completeRecord(isComplete, s.finish()) }()
@@ -188,16 +191,30 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}
-	if ctx = proxy.WithStopper(ctx, s); isInline {
-		*r = *r.WithContext(ctx) // saves an allocation
-	} else { // net/http reads its Request again, such as Body to find unread bytes, and a handler may change that
-		r = r.WithContext(ctx)
-	}
-	icecast.Serve(f.cfg.Handler, w, r, f.cfg.Listeners)
+	icecast.Serve(f.cfg.Handler, w, withContext(proxy.WithStopper(ctx, s), r, isInline), f.cfg.Listeners)
 	isComplete = s.guard.finish()
 	if s.finish() || !isComplete { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
 	}
+}
+
+// setTarget replaces the URL of a request with what the handler gets to see. h is the header of the response.
+func setTarget(h http.Header, u *url.URL, path string, v *proxy.Viewer) {
+	raw := upstreamPath(proxy.RawPath(u, path), path, v)
+	*u = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: u.ForceQuery}
+	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
+		h[proxy.PathHeader] = []string{raw}
+	}
+}
+
+// withContext returns r with ctx. It reuses an inline request, which saves an allocation. net/http reads its own Request
+// again, such as Body to find unread bytes, and a handler may change that.
+func withContext(ctx context.Context, r *http.Request, isInline bool) *http.Request {
+	if !isInline {
+		return r.WithContext(ctx)
+	}
+	*r = *r.WithContext(ctx)
+	return r
 }
 
 // limitBody sets a deadline for a request body. net/http has none, even while it discards an unread body before it
@@ -275,6 +292,9 @@ func (f *Front) requestAddr(r *http.Request) netip.AddrPort {
 func remoteAddr(r *http.Request) netip.AddrPort {
 	if c, ok := r.Context().Value(connContextKey{}).(*fastPathConn); ok {
 		return c.addr
+	}
+	if c := clientConn(r); c != nil && c.tcp != nil {
+		return addrPort(c.remote)
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())

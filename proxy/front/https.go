@@ -27,6 +27,10 @@ func (f *Front) acceptHTTPS(ctx context.Context, srv *http.Server, wg *sync.Wait
 // path has to sit between it and TLS, and only if ALPN has not selected HTTP/2.
 func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
 	defer proxy.Recover(f.log, proxy.ScopeHTTP, func(error) { c.Close() })
+	if f.awaitHandshake(ctx, c) != nil {
+		c.Close()
+		return
+	}
 	c.records = newRecordBatcher(c)
 	secure := tls.Server(c.records, c.l.tls)
 	c.SetDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the handshake reports it

@@ -14,6 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/outcome"
 	"weir/proxy/tcp"
 )
@@ -25,6 +26,7 @@ type listener struct {
 	protocol         string
 	tls              *tls.Config // nil without TLS
 	gate             proxy.Admitter
+	priority         optional.ConnPrioritizer
 	firstByteTimeout time.Duration
 	idleTimeout      time.Duration
 	proxies          Prefixes // sources trusted to send PROXY headers
@@ -32,6 +34,7 @@ type listener struct {
 	log              *zap.Logger
 
 	open              atomic.Int64
+	refusedOpen       atomic.Int64 // see maxRefusedConns
 	total, refused    atomic.Uint64
 	handshakeFailures atomic.Uint64
 	badProxyHeaders   atomic.Uint64
@@ -60,8 +63,8 @@ func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener,
 			errors.Unwrap(err), strings.TrimSuffix(protocol, "-tcp"))
 	}
 	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate,
-		firstByteTimeout: f.cfg.FirstByte,
-		idleTimeout:      f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
+		priority: f.cfg.Priority, firstByteTimeout: f.cfg.FirstByte,
+		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
 	ln.pending = newPendingConns(ln)
 	ln.register(protocol, f.cfg.Metrics)
 	return ln, nil
@@ -220,7 +223,11 @@ func (l *listener) admit(c net.Conn) *conn {
 
 // checkGate checks a new connection from remote with admission control, and wraps it if it is allowed.
 func (l *listener) checkGate(c net.Conn, remote net.Addr) (*conn, *proxy.Refusal) {
-	leave, err := l.gate.Accept(addrPort(remote).Addr())
+	accept := l.gate.Accept
+	if l.tls != nil {
+		accept = l.priority.AcceptTLS
+	}
+	leave, err := accept(addrPort(remote).Addr())
 	if err != nil {
 		l.countRefusal(addrPort(remote), err)
 		return nil, proxy.Refused(err)

@@ -150,6 +150,9 @@ func (f *Front) serveConn(ctx context.Context, p protocolPort, c *conn) {
 	defer proxy.StopperFrom(ctx).End()
 	defer c.Close()
 	defer context.AfterFunc(ctx, func() { c.Close() })()
+	if f.awaitHandshake(ctx, c) != nil {
+		return
+	}
 	deadline := time.Now().Add(f.cfg.FirstByte)
 	stream, err := c.handshake(ctx, deadline)
 	if err != nil || stream.SetDeadline(deadline) != nil {

@@ -28,6 +28,7 @@ type responseGuard struct {
 	isHTTP10 bool
 
 	cachePolicy cachePolicy
+	keepAlive   keepAlivePolicy
 	outcome     *outcome.Record
 
 	status           int
@@ -81,6 +82,7 @@ func (w *responseGuard) finishHeader(code int, h http.Header) {
 	w.outcome.SetResponse(code, h)
 	w.outcome.Trace.SetID(h)
 	w.cachePolicy.apply(code, h)
+	w.keepAlive.apply(code, w.outcome.Refusal, h)
 	w.isAbandoned = code >= http.StatusInternalServerError && w.outcome.Refusal != nil && w.ctx.Err() != nil
 }
 

@@ -73,6 +73,9 @@ const maxRefusals = 8
 
 // admitRTSP reads requests until admission control accepts one. It returns nil if none is accepted.
 func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) *proxy.RTSPConn {
+	if tunnel == nil && f.awaitHandshake(ctx, c) != nil {
+		return nil
+	}
 	deadline := time.Now().Add(f.cfg.FirstByte)
 	var stream net.Conn
 	if tunnel != nil {

@@ -139,8 +139,9 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
-		Streams: n.proxied,
-		Rules:   func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
+		Streams: n.proxied, ExpectedViewers: n.expectedViewers(),
+		Rules:       func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
+		FanoutDelay: func() time.Duration { return n.splitter.FanoutDelay() },    // likewise
 	})
 	if err != nil {
 		return err
@@ -162,7 +163,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 // the upstream that fetches through other edges.
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := *c.Origins
-	origins.Streams = n.proxied
+	origins.Streams, origins.IsStarved = n.proxied, n.admission.IsStarved
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts
@@ -203,7 +204,8 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
-		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
+		Priority: n.admission,
+		Ready:    func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.splitter != nil {
 		cfg.Resolver = n.splitter

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -49,6 +50,7 @@ type upgradeHandoffState struct {
 	Playlists    renumber.Snapshot
 	Edges        edgeSet         // see unseenEdges
 	Links        []manifest.Link // in a cluster, Roster has them
+	Viewers      *int            // nil from a release that does not pace viewers
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -58,6 +60,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
 		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(), StateFile: n.store.Path(),
 		SharedDrains: n.reloader.origins.SharedDrains(), Playlists: n.reloader.origins.PlaylistOffsets().Snapshot(),
+		Viewers: new(n.admission.ViewerCount()),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -159,4 +162,15 @@ func (n *Node) catchUp(ctx context.Context) {
 	if err := errors.Join(n.restoreShared(), n.syncBans(), n.syncTokens(), n.syncDrains()); err != nil {
 		n.log.Error("cannot use the files of -source-file", zap.Error(err))
 	}
+}
+
+// expectedViewers returns how many viewers may come from the old process. They are playing, and must not wait.
+func (n *Node) expectedViewers() int {
+	switch {
+	case n.handed.Viewers != nil:
+		return *n.handed.Viewers
+	case n.inherited.IsSuccessor():
+		return math.MaxInt32 / 4
+	}
+	return 0
 }
