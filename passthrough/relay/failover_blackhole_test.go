@@ -5,6 +5,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"weir/proxy/wire"
 )
 
 // Failover skips an origin that accepts the connection but stalls in the TLS handshake.
@@ -42,4 +44,37 @@ func TestFailoverBlackhole(t *testing.T) {
 			st.origins[1].setState(blackholed)
 			st.origins[0].setState(dead)
 		})
+}
+
+// A standby that starts its stream on demand is waited for, unless another origin is quicker.
+func TestFailoverToSlowStandby(t *testing.T) {
+	const wake = 4 * time.Second
+	for method, skip := range map[string]time.Duration{
+		"DESCRIBE": firstResponseTimeout, "SETUP": stepTimeout, "PLAY": stepTimeout,
+	} {
+		f := func(what string, before, after originHealth, limit time.Duration) {
+			t.Run(method+" "+what, func(t *testing.T) {
+				got := failoverGap(t, func(st *memUpstream) {
+					st.origins[1].setState(before)
+					st.origins[2].edit = func(req *wire.Request, _ *wire.Response) {
+						if req.Method == method {
+							time.Sleep(wake)
+						}
+					}
+					st.origins[3].setState(after)
+				})
+				if got < skip || got > limit+2*packetInterval {
+					t.Errorf("packets again after %v, want %v", got, limit)
+				}
+			})
+		}
+		f("alone", dead, dead, wake)
+		f("after a frozen origin", frozen, dead, firstResponseTimeout+wake)
+		if method == "DESCRIBE" {
+			f("before a frozen origin", dead, frozen, migrationTimeout)
+		}
+		if method != "PLAY" { // its TEARDOWN would block on the pipe until the origin wakes
+			f("before a quick origin", dead, healthy, skip)
+		}
+	}
 }

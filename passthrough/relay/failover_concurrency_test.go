@@ -92,6 +92,40 @@ func TestFailoverLimitsConcurrency(t *testing.T) {
 	f("two of three behind TLS", 2, &tls.Config{Certificates: []tls.Certificate{proxytest.Certificate(t)}})
 }
 
+func TestCrowdFailsOverToSlowOrigin(t *testing.T) {
+	const viewers, gap = 300, 500 * time.Millisecond
+	f := func(delay, limit time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			st := newMemUpstream(gap, "one", "two")
+			st.origins[1].edit = func(*wire.Request, *wire.Response) { time.Sleep(delay) }
+			withMemEdge(t, st, func(h *memEdge) {
+				var all []*continuityChecker
+				var watch sync.WaitGroup
+				for range viewers {
+					p, c := h.dial("/cam").Watch(), &continuityChecker{t: t}
+					all = append(all, c)
+					watch.Go(func() { c.readAll(p) })
+				}
+				time.Sleep(2 * gap)
+				st.origins[0].setState(dead)
+				time.Sleep(limit)
+				end := time.Now()
+				for _, c := range h.conns {
+					c.Close()
+				}
+				watch.Wait()
+				for n, c := range all {
+					if end.Sub(c.at) > gap {
+						t.Fatalf("with responses after %v, viewer %d does not play after %v", delay, n, limit)
+					}
+				}
+			})
+		})
+	}
+	f(100*time.Millisecond, 4*time.Second)
+	f(1600*time.Millisecond, queueTimeout) // an overloaded origin
+}
+
 // A countingOrigin is an RTSP server that accepts every request, sends one packet after PLAY, and counts concurrent
 // setups.
 type countingOrigin struct {
@@ -188,7 +222,7 @@ func (e *edge) sessionsAt(origin string) (n int) {
 }
 
 // sessions is the number of viewers in TestFailoverMany. A thousand need about 8,000 file descriptors.
-var sessions = flag.Int("sessions", 40, "how many sessions move at once")
+var sessions = flag.Int("sessions", maxMigrations+32, "how many sessions move at once")
 
 // Many sessions fail over at once on real sockets, with a limited number of concurrent setups. The test logs how long
 // that takes.

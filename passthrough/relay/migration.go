@@ -21,8 +21,8 @@ const (
 	// reconnect at once.
 	migrationTimeout = 10 * time.Second
 	queueTimeout     = 30 * time.Second
-	// stepTimeout limits the time that one origin may take to set up or play the sessions. firstResponseTimeout limits
-	// its first response while other origins remain to be tried.
+	// stepTimeout limits the time that one origin may take to set up or play the sessions, and firstResponseTimeout
+	// its first response. Both apply only while other origins remain to be tried.
 	stepTimeout          = 3 * time.Second
 	firstResponseTimeout = time.Second
 )
@@ -51,9 +51,10 @@ type sessionMigration struct {
 // triedOrigins records the origins that a migration has tried.
 type triedOrigins struct {
 	avoid       []string // origins to exclude from the next dial
-	slow        []string // those that exceeded firstResponseTimeout
+	slow        []string // those that were left for another because they timed out
 	fullTimeout bool     // firstResponseTimeout no longer applies
 	died        bool     // an origin failed during its attempt
+	isLast      bool     // no other origin remains beside the current one
 	retried     bool     // the second round has begun
 }
 
@@ -156,6 +157,16 @@ func (m *sessionMigration) find(ctx, connCtx context.Context) error {
 	}
 }
 
+// isOnlyCandidate reports whether the current origin is the last, and no other has been merely slow.
+func (t *triedOrigins) isOnlyCandidate() bool { return t.isLast && len(t.slow) == 0 && !t.fullTimeout }
+
+// noteSlow gives an origin that has timed out a second round, unless it has had one, or the time of the last candidate.
+func (t *triedOrigins) noteSlow(origin string) {
+	if !t.fullTimeout && !t.isLast {
+		t.slow = append(t.slow, origin)
+	}
+}
+
 // reset is called when a migration has no origin left to try. It allows some origins to be tried again, and reports
 // whether there are any. If gone is true, the old origin failed and may have restarted, so all origins get one more
 // try. Otherwise only those that were too slow do.
@@ -214,12 +225,12 @@ type migratingSession struct {
 // PLAY.
 func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 	c := m.old.viewer
-	ctx, cancel, err := m.begin(ctx)
+	bounded, cancel, err := m.begin(ctx)
 	if err != nil {
 		return err
 	}
 	defer cancel()
-	link, nc, err := c.connect(ctx, proxy.DialRequest{Path: c.rc.Viewer.Path, Avoid: m.tried.avoid})
+	link, nc, err := c.connect(bounded, proxy.DialRequest{Path: c.rc.Viewer.Path, Avoid: m.tried.avoid})
 	if err != nil {
 		return &migrationError{reasonNoOrigin, err}
 	}
@@ -231,10 +242,27 @@ func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 		m.next.nextStallCheck.Store(m.next.handover.retryAt)
 	}
 	c.startUpstream(connCtx, m.next)
-	if err := m.acquireSlot(ctx, "to "+link.Origin); err != nil {
+	if err := m.acquireSlot(bounded, "to "+link.Origin); err != nil {
 		return err
 	}
-	return m.prepare(ctx)
+	m.tried.isLast = !proxy.OriginsOf(c.relay.Env.Upstream).Others(c.rc.Viewer.Path, m.tried.avoid...)
+	if m.tried.isOnlyCandidate() {
+		return m.prepare(ctx)
+	}
+	return m.prepare(bounded)
+}
+
+// stepTimeout returns how long the new origin may take to set up the sessions, or to play one. The last candidate may
+// start the stream on demand, so it gets as long as for a new viewer. Slow origins share the time until the deadline.
+func (m *sessionMigration) stepTimeout() time.Duration {
+	var d time.Duration
+	switch {
+	case m.tried.isLast && len(m.tried.slow) > 0:
+		d = time.Until(m.deadline) / 2
+	case m.tried.isLast:
+		d = m.old.relay.opts.Timeout
+	}
+	return max(d, m.old.relay.timeouts.step)
 }
 
 // begin waits until the migrationLimiter allows another migration away from the old origin. It returns a context with
@@ -258,7 +286,7 @@ func (m *sessionMigration) begin(ctx context.Context) (context.Context, context.
 
 // prepare sends DESCRIBE and all SETUP requests to the new origin.
 func (m *sessionMigration) prepare(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
+	ctx, cancel := context.WithTimeout(ctx, m.stepTimeout())
 	defer cancel()
 	if err := m.describe(ctx); err != nil {
 		return err
@@ -285,6 +313,7 @@ func (m *sessionMigration) roundTrip(ctx context.Context, tx *originTransaction)
 	case err != nil && ctx.Err() != nil:
 		if ctx.Err() == context.DeadlineExceeded { // report the timeout, so that queued migrations avoid this origin
 			m.next.link.Fail(fmt.Errorf("no response to %s: %w", tx.req.Method, err))
+			m.tried.noteSlow(m.next.link.Origin)
 		}
 		return nil, &migrationError{reasonTimeout, err}
 	case err != nil:
@@ -301,17 +330,12 @@ func (m *sessionMigration) roundTrip(ctx context.Context, tx *originTransaction)
 // firstRoundTrip is roundTrip for the first request to an origin. It uses a short timeout while other origins remain to
 // be tried.
 func (m *sessionMigration) firstRoundTrip(ctx context.Context, tx *originTransaction) (*wire.Response, error) {
-	if m.tried.fullTimeout ||
-		!proxy.OriginsOf(m.old.relay.Env.Upstream).Others(m.old.viewer.rc.Viewer.Path, m.tried.avoid...) {
+	if m.tried.fullTimeout || m.tried.isLast {
 		return m.roundTrip(ctx, tx)
 	}
 	short, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.firstResponse)
 	defer cancel()
-	res, err := m.roundTrip(short, tx)
-	if short.Err() != nil && ctx.Err() == nil {
-		m.tried.slow = append(m.tried.slow, m.next.link.Origin)
-	}
-	return res, err
+	return m.roundTrip(short, tx)
 }
 
 // describe fetches the new origin's SDP and checks that it is compatible with the viewer's.
@@ -403,7 +427,7 @@ func (ms *migratingSession) keepaliveInterval() time.Duration {
 // switchOver sends PLAY to the new origin, replays the parked requests and binds the sessions to the new connection.
 // Media flows from the first PLAY on.
 func (m *sessionMigration) switchOver(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.migration)
+	ctx, cancel := context.WithTimeout(ctx, max(m.old.relay.timeouts.migration, m.stepTimeout()))
 	defer cancel()
 	now := time.Now()
 	for _, ms := range m.sessions {
@@ -424,7 +448,7 @@ func (m *sessionMigration) switchOver(ctx context.Context) error {
 
 // play resumes one session on the new origin, at its current position if the stream is seekable.
 func (m *sessionMigration) play(ctx context.Context, ms *migratingSession) error {
-	ctx, cancel := context.WithTimeout(ctx, m.old.relay.timeouts.step)
+	ctx, cancel := context.WithTimeout(ctx, m.stepTimeout())
 	defer cancel()
 	ms.session.mu.Lock()
 	saved := ms.session.play.request

@@ -11,8 +11,9 @@ import (
 
 const (
 	// maxMigrations limits how many migrations may run at once away from one origin, and how many toward one origin, so
-	// that a failover does not overload the remaining origins.
-	maxMigrations = 8
+	// that a failover does not overload the remaining origins. A migration takes four responses for video and
+	// audio, so at 100 ms each, 160 viewers move per second.
+	maxMigrations = 64
 	// maxJitter is the longest random delay before a migration joins a full queue. Without it, sessions would migrate
 	// in the order in which their origin dropped them.
 	maxJitter = 500 * time.Millisecond
