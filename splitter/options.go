@@ -81,6 +81,8 @@ type Options struct {
 	Strict bool
 	// Ignore lists the query parameters that do not distinguish streams, separated by commas.
 	Ignore string // default: the value of -cache.ignore-query
+	// startTimeout is pull.Config.StartTimeout. It is zero if the operator has chosen Timeout.
+	startTimeout time.Duration
 	// earlyTimeout is how long an RTMP or FLV viewer waits for a stream to start at an RTMP origin.
 	earlyTimeout time.Duration
 	// lacksRelay reports that no later mode relays RTSP sessions.
@@ -145,10 +147,19 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if f := fs.Lookup("mode"); f != nil {
 			o.lacksRelay = !strings.Contains(f.Value.String(), "passthrough")
 		}
+		if !isSet(fs, "splitter.timeout") {
+			o.startTimeout = 2 * o.Timeout
+		}
 		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
 	}
+}
+
+// isSet reports whether the operator has set a flag, if only to its default.
+func isSet(fs *flag.FlagSet, name string) (ok bool) {
+	fs.Visit(func(f *flag.Flag) { ok = ok || f.Name == name })
+	return ok
 }
 
 func (o *Options) declareInputFlags(fs *flag.FlagSet) {
@@ -169,7 +180,8 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 		"how long a preferred URL, publisher or rendition must deliver media before the stream returns to "+
 			"it from a backup. 0 stays with the backup while it works")
 	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
-		"how long an origin may take to respond, or send no media, before the edge reconnects")
+		"how long an origin may take to respond, or send no media, before the edge reconnects. Unless this is set, "+
+			"the last RTSP origin to be tried gets twice as long to start")
 	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
 		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
 			"3s")

@@ -72,6 +72,7 @@ func TestFlags(t *testing.T) {
 	}
 	want := Options{
 		earlyTimeout: time.Minute,
+		startTimeout: 10 * time.Second,
 		Wait:         30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
 		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
@@ -110,6 +111,18 @@ func TestProtocolOptions(t *testing.T) {
 		proxytest.Must(t, err)
 		if _, isServed := s.Protocols()["webrtc"]; isServed != o.WebRTC {
 			t.Errorf("with WebRTC %v, the protocols are %v", o.WebRTC, s.Protocols())
+		}
+	}
+}
+
+func TestExplicitTimeoutAlsoLimitsTheStart(t *testing.T) {
+	for arg, want := range map[string]time.Duration{
+		"-splitter.linger=5s": 10 * time.Second, "-splitter.timeout=5s": 0,
+	} {
+		mode, err := buildFromFlags(t, "-splitter.udp=", arg)
+		proxytest.Must(t, err)
+		if got := mode.(*Splitter).opt.startTimeout; got != want {
+			t.Errorf("%s: the start timeout is %v, want %v", arg, got, want)
 		}
 	}
 }

@@ -57,7 +57,8 @@ func (p *reconnectSupervisor) historyOf(origin string) *live.SegmentHistory {
 
 // markFailed makes the next attempts try an origin last.
 func (p *reconnectSupervisor) markFailed(origin string) {
-	if p.avoid = origin; p.hasBackups() {
+	p.noteTried(origin)
+	if p.hasBackups() {
 		p.failures.Add(sourceOriginKey{p.feed.Path, origin}, time.Now())
 	}
 }

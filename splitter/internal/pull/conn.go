@@ -41,6 +41,7 @@ type upstreamSession struct {
 	tracksTimeout  time.Duration // likewise
 	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
 	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
+	tried          []string      // this origin, and those that were found unsuitable before it
 	hasAlternative func() bool   // reports whether another origin could serve the feed
 
 	flow       *flow.Flow    // set before the source plays

@@ -44,7 +44,7 @@ func (p *reconnectSupervisor) describeUpstream(ctx context.Context, direct bool)
 	}
 	if !p.awaitsStart() { // otherwise each session has its own limits
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, p.openTimeout())
+		ctx, cancel = context.WithTimeout(ctx, max(p.openTimeout(), p.cfg.Timeout+p.cfg.StartTimeout))
 		defer cancel()
 	}
 	began := time.Now()
@@ -205,7 +205,15 @@ func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
 	}
 	p.current = nil
 	if redirectTarget(err) == nil {
-		p.avoid = conn.link.Origin
+		p.noteTried(conn.link.Origin)
+	}
+}
+
+// noteTried records that an origin has failed.
+func (p *reconnectSupervisor) noteTried(origin string) {
+	p.avoid = origin
+	if !slices.Contains(p.tried, origin) {
+		p.tried = append(p.tried, origin)
 	}
 }
 
@@ -229,7 +237,7 @@ func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *ups
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
-		credential: credential,
+		credential: credential, tried: slices.Concat(others, p.tried),
 	}
 	if proxy.Schemes[u.Scheme].Protocol == "rtmp" && p.mayUseRTMP() {
 		conn.onFound = func() {}
@@ -332,7 +340,17 @@ func (s *upstreamSession) responseTimeout() time.Duration {
 	if s.mayAwaitSilentOrigins() {
 		return s.sup.openTimeout() // it may wait for a keyframe; the cluster detects an edge that hangs
 	}
+	if !s.isPeer() && s.mayStartSlowly() {
+		return s.sup.cfg.StartTimeout
+	}
 	return s.sup.cfg.Timeout
+}
+
+// mayStartSlowly reports whether the server gets Config.StartTimeout, because no other origin remains to be tried. A
+// camera on a battery, or a server that starts streams on demand, may need that long.
+func (s *upstreamSession) mayStartSlowly() bool {
+	p := s.sup
+	return p.cfg.StartTimeout > p.cfg.Timeout && s.link.RTSP() && !p.hasAlternative(s.tried...)
 }
 
 // isUrgent reports whether the feed is in the first urgentTries attempts of a failover. Those attempts give up on a

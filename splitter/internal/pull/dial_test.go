@@ -128,3 +128,77 @@ func TestPeerIsRefusedWithinPeerTimeout(t *testing.T) {
 		}
 	})
 }
+
+// defaultTimeouts are those of an edge without -splitter.timeout.
+var defaultTimeouts = testOptions{Timeout: 5 * time.Second, StartTimeout: 10 * time.Second}
+
+// timeToMedia returns how long after began a feed gets its next packet, in whole seconds, or -1 if it gets none.
+func timeToMedia(t *testing.T, f *openedFeed, began time.Time) int {
+	for f.err == nil && time.Since(began) < time.Minute {
+		if f.Flow.Arrivals().Any.After(began) {
+			return int(time.Since(began).Seconds())
+		}
+		proxy.Sleep(t.Context(), 10*time.Millisecond)
+	}
+	return -1
+}
+
+// The last candidate gets the time to wake. One with an alternative does not, nor any under an explicit timeout.
+func TestSlowCameraStarts(t *testing.T) {
+	for _, step := range []string{"DESCRIBE", "PLAY", "media"} {
+		f := func(name string, opt testOptions, slow, quick, want int) {
+			synctest.Test(t, func(t *testing.T) {
+				pool, began := newOriginPool(slow+quick), time.Now()
+				for i, o := range pool.origins {
+					t.Cleanup(o.close)
+					if i < slow {
+						o.wakeAt = step
+					}
+				}
+				feed := newNode(t, opt, pool).open(t, "/cam")
+				if feed.err == nil {
+					feed.addViewer()
+				}
+				if got := timeToMedia(t, feed, began); got != want {
+					t.Errorf("slow %s, %s: media after %d s, want %d", step, name, got, want)
+				}
+			})
+		}
+		f("alone", defaultTimeouts, 1, 0, 7)
+		f("explicit timeout", testOptions{Timeout: 5 * time.Second}, 1, 0, -1)
+		f("before a quick origin", defaultTimeouts, 1, 1, 5)
+		f("before another slow origin", defaultTimeouts, 2, 0, 5+7)
+	}
+}
+
+func TestFailoverWaitsForSlowStandby(t *testing.T) {
+	f := func(step string, origins, want int) {
+		synctest.Test(t, func(t *testing.T) {
+			pool := newOriginPool(origins)
+			pool.origins[1].wakeAt = step
+			feed := pool.openFeed(t, defaultTimeouts)
+			proxy.Sleep(t.Context(), 5*time.Second)
+			pool.origins[0].kill(true)
+			if got := timeToMedia(t, feed, time.Now()); got != want {
+				t.Errorf("slow %s, %d origins: media after %d s, want %d", step, origins, got, want)
+			}
+		})
+	}
+	f("DESCRIBE", 2, 7)
+	f("media", 2, 7)
+	f("DESCRIBE", 3, 1)
+	f("media", 3, 3)
+}
+
+func TestStalledCameraGetsNoStartTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := newOriginPool(1)
+		pool.openFeed(t, defaultTimeouts)
+		proxy.Sleep(t.Context(), 2*time.Second)
+		pool.origins[0].pause(true)
+		proxy.Sleep(t.Context(), defaultTimeouts.Timeout+2*stallCheckInterval)
+		if n := pool.origins[0].count("PLAY"); n != 2 {
+			t.Errorf("%d sessions, want 2", n)
+		}
+	})
+}

@@ -24,6 +24,7 @@ import (
 type fakeOrigin struct {
 	sdp           string
 	delay         time.Duration  // before each response
+	wakeAt        string         // the method, or "media", that takes wakeDelay
 	codes         map[string]int // status by method; 0 means 200, -1 no response, and hangUp a close
 	header        map[string]string
 	refusedTrack  string      // SETUP of a URL with this suffix gets 404
@@ -49,6 +50,8 @@ func newFakeOrigin() *fakeOrigin {
 		header: map[string]string{},
 	}
 }
+
+const wakeDelay = 7 * time.Second
 
 // hangUp is a value of fakeOrigin.codes that closes the connection instead of responding.
 const hangUp = -2
@@ -124,6 +127,9 @@ func (o *fakeOrigin) serve(c net.Conn) {
 		if o.delay > 0 {
 			<-time.After(o.delay)
 		}
+		if req.Method == o.wakeAt {
+			<-time.After(wakeDelay)
+		}
 		if code == hangUp {
 			return
 		}
@@ -179,6 +185,9 @@ func (o *fakeOrigin) response(req *wire.Request, setups, code int) *wire.Respons
 
 // play writes a keyframe every frameInterval.
 func (o *fakeOrigin) play(c net.Conn, gone <-chan struct{}) {
+	if o.wakeAt == "media" {
+		<-time.After(wakeDelay)
+	}
 	tick := time.NewTicker(o.frameInterval)
 	defer tick.Stop()
 	for n := uint32(0); ; n++ {

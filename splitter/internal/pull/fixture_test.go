@@ -29,12 +29,12 @@ const (
 var parseSDP = proxytest.ParseSDP
 
 // testOptions are the settings that tests vary. Zero fields get defaults.
-type testOptions struct{ Linger, Wait, Timeout time.Duration }
+type testOptions struct{ Linger, Wait, Timeout, StartTimeout time.Duration }
 
 func newTestPuller(o testOptions) *Puller {
 	return New(Config{
 		Open: protocol.Open, Transport: live.TransportTCP, ReconnectTimeout: cmp.Or(o.Wait, 30*time.Second),
-		Timeout: cmp.Or(o.Timeout, time.Second), FailbackDelay: failbackDelay,
+		Timeout: cmp.Or(o.Timeout, time.Second), FailbackDelay: failbackDelay, StartTimeout: o.StartTimeout,
 	})
 }
 

@@ -29,6 +29,7 @@ type Config struct {
 	Open             live.OpenSourceFunc
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
+	StartTimeout     time.Duration // replaces a shorter Timeout until the last RTSP candidate has sent media
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
 	FailbackDelay    time.Duration // see live.IsStable
 	Strict           bool          // a replacement source must have the same parameter sets, too
@@ -114,6 +115,7 @@ type reconnectSupervisor struct {
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
+	tried        []string  // origins that have failed since a connection with media last ended
 	exiting      string    // the origin name of this node's old process, once the feed should leave it
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
@@ -251,7 +253,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	next, err := p.watchAndMove(ctx, conn)
 	switch {
 	case next != nil:
-		p.outage = reconnectState{}
+		p.outage, p.tried = reconnectState{}, nil
 		return next, nil
 	case errors.Is(err, errFailback), errors.Is(err, errTracksChanged):
 		p.avoid, p.outage = "", reconnectState{origin: conn.link.Origin, hadMedia: true, cause: err}
@@ -279,6 +281,9 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 		}
 	} else if errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
+	}
+	if p.outage.hadMedia {
+		p.tried = nil
 	}
 	p.outage.cause = err
 	var reason stream.FailureReason // after a mere disconnect, the first redial decides

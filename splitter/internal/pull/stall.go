@@ -149,6 +149,9 @@ func (s *upstreamSession) checkTimeout(start, now time.Time) error {
 		}
 	}
 	last, _ := s.lastDelivery()
+	if last.IsZero() && s.mayStartSlowly() {
+		timeout = max(timeout, s.sup.cfg.StartTimeout)
+	}
 	if d := min(now.Sub(last), now.Sub(start)); d > timeout {
 		return fmt.Errorf("after %v: %w", d.Round(time.Second), live.ErrNoMedia)
 	}
@@ -187,7 +190,9 @@ var errStalled = errors.New("stalled, and another origin is available")
 // checkStall returns an error if a source that has played since start should be abandoned for an alternative.
 func (s *upstreamSession) checkStall(start, now time.Time) error {
 	if _, plays := s.sup.stall.ActiveFor(); !plays {
-		if d := now.Sub(start); s.isReconnect && d > failoverTimeout && s.hasAlternative() {
+		d := now.Sub(start)
+		isOverdue := s.isReconnect && d > failoverTimeout
+		if isOverdue && s.hasAlternative() && !s.mayStartSlowly() {
 			return fmt.Errorf("silent for %v since PLAY: %w", d.Round(time.Millisecond), errStalled)
 		}
 		return nil
