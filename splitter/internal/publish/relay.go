@@ -60,6 +60,7 @@ func (r *relay) writerTo(out *flow.Flow, input *sdp.Session, mayRepeat bool) fun
 	case r.splicer == nil:
 		r.splicer = new(tsrtp.Splicer)
 	case mayRepeat:
+		r.splicer.OnResume = out.Resume
 		r.splicer.Connect()
 	default:
 		r.splicer.Switch()

@@ -198,6 +198,7 @@ func (s *upstreamSession) connectSplicer() {
 	case p.splicer != nil && s.isOtherURL:
 		p.splicer.Switch()
 	case p.splicer != nil:
+		p.splicer.OnResume = s.flow.Resume
 		p.splicer.Connect()
 	case s.tsTrack >= 0:
 		p.splicer = new(tsrtp.Splicer)

@@ -78,6 +78,9 @@ type senderReport struct {
 
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
 	isSamePull := old.isSuccessor || s.isSuccessor && old.isOtherEdge()
+	if old.tsTrack >= 0 && old.isPeer() && s.isPeer() { // it switches in mid-GOP, where a gap would cost the rest
+		isSamePull = true
+	}
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),

@@ -12,6 +12,7 @@ import (
 	"weir/proxy/moment"
 	"weir/proxy/rtp"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )
@@ -153,4 +154,64 @@ func TestSwitchInMidGOPWaitsForAKeyframe(t *testing.T) {
 			t.Errorf("viewers get the frames %d, want %d", got, want)
 		}
 	})
+}
+
+// tsFrame returns frame n of a transport stream. Every 25th is a keyframe, and follows a PAT.
+func tsFrame(n int) []byte {
+	pts := n * 3600
+	frame := []byte{
+		tsrtp.SyncByte, 0x41, 0, 0x30 | byte(n&15), 1, 0, 0, 0, 1, 0xe0, 0, 0, 0x80, 0x80, 5,
+		0x21, byte(pts >> 22), byte(pts>>14) | 1, byte(pts >> 7), byte(pts<<1) | 1, tsrtp.PacketSize - 1: 0,
+	}
+	if n%25 != 0 {
+		return frame
+	}
+	frame[5] = 0x40 // random_access_indicator
+	return append([]byte{tsrtp.SyncByte, 0x40, 0, 0x10 | byte(n/25), tsrtp.PacketSize - 1: 0}, frame...)
+}
+
+// Viewers get the source's bytes across a move in mid-GOP: no packet is lost, and no continuity counter repeats.
+func TestMoveLeavesTransportStreamUnchanged(t *testing.T) {
+	const frames, joinAt, interval = 75, 30, 40 * time.Millisecond
+	f := func(name, mark string, lag time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			o.sdp, o.sendsNothing = string(tsrtp.Description().ForViewers()), true
+			feed := startFeed(t, o, testOptions{Timeout: time.Minute, Linger: time.Minute})
+			sup, began := newTestPuller(testOptions{}).newSupervisor(feed.Feed), time.Now()
+			connect := func() *upstreamSession {
+				link := &proxy.Link{Mark: mark}
+				return &upstreamSession{sup: sup, link: link, sdp: feed.SDP, lastPacket: make([]moment.Time, 1)}
+			}
+			send := func(to live.Sink, first int, lag time.Duration) {
+				for n := first; n < frames; n++ {
+					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
+					to.Packet(0, livetest.RTPPacket(33, n, tsFrame(n)), time.Now())
+				}
+			}
+			old, reader := connect(), feed.Flow.NewReader()
+			old.flow = feed.Flow
+			old.connectSplicer()
+			var wg sync.WaitGroup
+			wg.Go(func() { send(old, 0, 0) })
+			proxy.Sleep(t.Context(), 10*interval)
+			reader.Start(feed.Flow.FindStart(flow.StartBurst, time.Now()))
+			send(connect().newStandby(old), joinAt, lag)
+			wg.Wait()
+			feed.Flow.SourceLost()
+			var got, want []byte
+			for pkt, _ := reader.Packet(); pkt != nil; pkt, _ = reader.Packet() {
+				got = append(got, rtp.Payload(pkt)...)
+			}
+			for n := range frames {
+				want = append(want, tsFrame(n)...)
+			}
+			if !bytes.Equal(got, want) {
+				t.Errorf("%s: viewers get %d bytes that differ from the source's %d", name, len(got), len(want))
+			}
+		})
+	}
+	f("to an upgraded edge that is behind", "peer", time.Millisecond)
+	f("to an upgraded edge that is ahead", "peer", -time.Millisecond)
+	f("to an origin that repeats a little", "", 100*time.Millisecond)
 }

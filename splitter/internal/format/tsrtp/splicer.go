@@ -14,9 +14,13 @@ import (
 // single program, and drops what a new connection repeats. Timestamps are never changed. The zero value is ready to
 // use.
 type Splicer struct {
+	// OnResume is called before the first packet of a connection that continues the previous one exactly. That packet
+	// need not follow a PAT, for which a flow would otherwise wait. OnResume may be nil.
+	OnResume func()
+
 	remapper pidRemapper
 	pids     pidStateTable
-	pat      []byte                  // the last packet that started a PAT
+	hasPAT   bool                    // a PAT has been delivered
 	replay   *reconnectOverlapFilter // nil unless a connection has just started
 	// a flow drops a connection's packets before its first PAT, so those must not be marked
 	needsPAT bool
@@ -81,7 +85,7 @@ func (s *Splicer) Connect() {
 		return
 	}
 	s.Discontinuity()
-	s.needsPAT, s.replay = s.pat != nil, nil
+	s.needsPAT, s.replay = s.hasPAT, nil
 	for i := range s.pids.all {
 		st := &s.pids.all[i]
 		if st.isTruncated, st.left = len(st.starts) > 0, unknownLeft; st.isTruncated && s.replay == nil {
@@ -137,12 +141,15 @@ func (s *Splicer) Splice(pkt []byte, now time.Time, emit func(pkt []byte)) {
 	}
 }
 
-// dropReplay returns the packets that the previous connection has not delivered. Where they continue its stream, it
-// adds a duplicate of the last PAT to s.out, which lets a flow accept them without waiting for a keyframe.
+// dropReplay returns the packets that the previous connection has not delivered.
 func (s *Splicer) dropReplay(ts []byte, now time.Time) []byte {
 	r := s.replay
-	if ts = r.filter(ts, now); r.hasCaughtUp && s.needsPAT {
-		s.needsPAT, s.out = false, append(s.out, s.pat...)
+	ts = r.filter(ts, now)
+	if r.hasCaughtUp && s.needsPAT {
+		s.needsPAT = false
+		if s.OnResume != nil {
+			s.OnResume()
+		}
 	}
 	if r.isOver {
 		s.replay = nil
@@ -154,7 +161,7 @@ func (s *Splicer) dropReplay(ts []byte, now time.Time) []byte {
 func (s *Splicer) observe(p []byte, now time.Time) (keep, jumps bool) {
 	starts := codec.TSStartsUnit(p)
 	if starts && PID(p) == 0 {
-		s.pat, s.needsPAT = append(s.pat[:0], p...), false
+		s.hasPAT, s.needsPAT = true, false
 	}
 	st := s.pids.of(p)
 	if st == nil || s.needsPAT {

@@ -82,7 +82,7 @@ func (s *splicedStream) check(name string, timeBases int, want ...[]byte) {
 	for p := range slices.Chunk(s.ts, PacketSize) {
 		before, isKnown := counters[PID(p)]
 		counters[PID(p)] = p[3] & 15
-		if isKnown && (p[3]-before)&15 > 1 && !IsDiscontinuous(p) {
+		if isKnown && (p[3]-before)&15 != p[3]>>4&1 && !IsDiscontinuous(p) {
 			s.t.Errorf("%s: the counter of PID %#x jumps", name, PID(p))
 		}
 		if pcr, ok := PCR(p); ok {
