@@ -42,6 +42,11 @@ func (p *reconnectSupervisor) sourceOrigins() []source.FailoverOrigin {
 	return live.CatalogOf(p.feed.Upstream).SourceOrigins(p.feed.Path)
 }
 
+// isSource reports whether the feed's path is that of a -source.
+func (p *reconnectSupervisor) isSource() bool {
+	return proxy.OriginsOf(p.feed.Upstream).Source(p.feed.Path)
+}
+
 func (p *reconnectSupervisor) hasBackups() bool { return p.sourceOrigins() != nil }
 
 // historyOf returns what an origin has delivered of the stream, to any feed or trial pull.

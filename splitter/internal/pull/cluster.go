@@ -120,6 +120,9 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 		return nil
 	}
 	edge, ok := s.betterSource()
+	if !ok {
+		edge, ok = "", s.isDraining
+	}
 	switch {
 	case !ok:
 		p.move.since, p.move.next = time.Time{}, time.Time{}
@@ -209,6 +212,9 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 			return next, nil
 		}
 		p.feed.Log.Debug("cannot move", zap.Error(err))
+		if conn.isDraining && p.isSource() { // its new URL may have other tracks, or share the camera's only session
+			return nil, live.ErrOriginDraining
+		}
 		if p.shouldRelease(err) {
 			p.move = moveState{releasedAt: time.Now()}
 			return nil, errReleased
@@ -240,6 +246,8 @@ func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, 
 	case edge != "":
 		defer p.feed.BeginMerge()()
 		next, err = p.dialEdge(ctx, edge)
+	case old.isDraining:
+		return p.leaveOrigin(ctx, old)
 	default:
 		next, err = p.describeUpstream(ctx, true)
 	}
@@ -247,6 +255,22 @@ func (p *reconnectSupervisor) moveTo(ctx context.Context, old *upstreamSession, 
 		return nil, err
 	}
 	return p.switchTo(ctx, old, next)
+}
+
+// leaveOrigin is moveTo from a draining origin to another one.
+func (p *reconnectSupervisor) leaveOrigin(ctx context.Context, old *upstreamSession) (*upstreamSession, error) {
+	next, err := p.describeUpstream(ctx, true)
+	if err != nil {
+		return nil, err
+	}
+	return p.startAnywhere(ctx, next, func(next *upstreamSession) error {
+		p.follow(old.link.Origin, next)
+		_, err := p.switchTo(ctx, old, next)
+		if err != nil {
+			p.markFailed(next.link.Origin)
+		}
+		return err
+	})
 }
 
 // switchTo is the rest of moveTo, for a connection that has been described. After an error, that is closed.

@@ -53,6 +53,7 @@ type upstreamSession struct {
 	watchedSince time.Time    // used only by watch
 	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
 	isOutdated   bool         // the feed should move, but plays here until it has; used only by watch
+	isDraining   bool         // likewise, but to another origin, which may never have the stream
 	hasSeenClaim bool         // the peer has claimed the stream; used only by watch
 	standby      *standbySink // set by replace
 

@@ -185,7 +185,7 @@ var errRedirectPastRules = errors.New("the target has another path, which the ed
 // link has the feed's own path. The URL of a source is the operator's choice, and has no path at the edge.
 func (p *reconnectSupervisor) bypassesRules(link *proxy.Link, target *url.URL) bool {
 	isSamePath := strings.Trim(target.Path, "/") == strings.Trim(link.URL.Path, "/")
-	if isSamePath || proxy.OriginsOf(p.feed.Upstream).Source(p.feed.Path) {
+	if isSamePath || p.isSource() {
 		return false
 	}
 	return p.cfg.HasAccessRules != nil && p.cfg.HasAccessRules()
@@ -400,7 +400,7 @@ func (s *upstreamSession) recordLogin(err error) {
 	case err == nil:
 		backoff.Accept(attempt)
 	case s.link.Mark != "" || !live.IsLoginRefused(err):
-	case isUnauthorized && proxy.OriginsOf(s.sup.feed.Upstream).Source(s.sup.feed.Path):
+	case isUnauthorized && s.sup.isSource():
 		backoff.RejectPassword(attempt, err)
 	default:
 		backoff.Reject(attempt, err)

@@ -132,7 +132,7 @@ func (s *upstreamSession) forViewers(err error) error {
 		return &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
 	}
 	res, ok := errors.AsType[*rtspclient.StatusError](err)
-	if !ok || s.isPeer() || s.sup.feed.IsInput() || proxy.OriginsOf(s.sup.feed.Upstream).Source(s.sup.feed.Path) {
+	if !ok || s.isPeer() || s.sup.feed.IsInput() || s.sup.isSource() {
 		return err
 	}
 	switch {

@@ -33,7 +33,9 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 		case <-s.link.Leave:
 			s.link.Leave = nil
 			switch {
-			case s.isSuccessor, s.isRTMPOrigin(): // an encoder's stream is elsewhere only once the encoder has moved
+			case !s.isPeer() && s.canOverlap():
+				s.isDraining, s.sup.avoid = true, s.link.Origin
+			case s.isSuccessor:
 				s.isOutdated = true
 			case s.link.Own && s.sup.feed.NeedsExactMove():
 				s.isOutdated, s.sup.exiting = true, s.link.Origin
@@ -56,6 +58,12 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			tick.Reset(untilTick(interval))
 		}
 	}
+}
+
+// canOverlap reports whether the session may play on while its replacement starts. A trial pull has none, and the new
+// URL of a source may count toward the same connection limit as the old one.
+func (s *upstreamSession) canOverlap() bool {
+	return s.flow != nil && !(s.link.HasLimit && s.sup.isSource())
 }
 
 func (s *upstreamSession) hasPassedTrial() bool {

@@ -88,7 +88,7 @@ func TestStallOfANewPull(t *testing.T) {
 	}
 }
 
-// An origin that drains, sends REDIRECT, or responds to a keepalive with 503 is left with ErrOriginDraining.
+// A drain starts a move. An origin that sends REDIRECT, or responds to a keepalive with 503, is left at once.
 func TestLeavesDrainingOrigin(t *testing.T) {
 	f := func(what string, other bool, trigger func(o *fakeOrigin, leave chan struct{}), want error) {
 		t.Helper()
@@ -133,7 +133,7 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 		defer o.mu.Unlock()
 		o.codes["OPTIONS"], o.codes["GET_PARAMETER"] = 503, 503
 	}
-	f("draining", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, live.ErrOriginDraining)
+	f("draining", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, moveError{})
 	f("REDIRECT", true, redirect, live.ErrOriginDraining)
 	f("503 to a keepalive", true, busy, live.ErrOriginDraining)
 	f("503 without an alternative", false, busy, context.DeadlineExceeded)
@@ -314,4 +314,99 @@ func TestBufferingIsNoTimeout(t *testing.T) {
 			t.Errorf("after %v: %v", step.after, err)
 		}
 	}
+}
+
+// A drainingPool is an originPool whose first origin drains once leave is closed.
+type drainingPool struct {
+	*originPool
+	leave    chan struct{}
+	isSource bool
+}
+
+func (s *drainingPool) Source(string) bool { return s.isSource }
+
+func (s *drainingPool) Others(path string, than ...string) bool {
+	return s.originPool.Others(path, append([]string{"0"}, than...)...)
+}
+
+func (s *drainingPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if proxy.IsClosed(s.leave) {
+		w.Avoid = append([]string{"0"}, w.Avoid...)
+		return s.originPool.DialRTSP(ctx, w)
+	}
+	link, err := s.originPool.DialRTSP(ctx, w)
+	link.Leave = s.leave
+	return link, err
+}
+
+// drain opens /cam with one viewer, and drains its origin two seconds later.
+func (s *drainingPool) drain(t *testing.T) *openedFeed {
+	for _, o := range s.origins {
+		t.Cleanup(o.close)
+	}
+	s.leave = make(chan struct{})
+	f := newNode(t, defaultTimeouts, s).open(t, "/cam")
+	f.addViewer()
+	proxy.Sleep(t.Context(), 2*time.Second)
+	close(s.leave)
+	return f
+}
+
+func TestDrainKeepsOriginUntilAnotherDelivers(t *testing.T) {
+	f := func(name string, origins int, want string, change func(second *fakeOrigin)) {
+		synctest.Test(t, func(t *testing.T) {
+			pool := &drainingPool{originPool: newOriginPool(origins)}
+			change(pool.origins[1])
+			feed := pool.drain(t)
+			for range 400 {
+				proxy.Sleep(t.Context(), 100*time.Millisecond)
+				if d := time.Since(feed.Flow.Arrivals().Video); d > 2*pool.origins[0].frameInterval {
+					t.Fatalf("%s: no video for %v", name, d)
+				}
+			}
+			hasLeft := pool.origins[0].count("TEARDOWN") > 0
+			if got := feed.Origin().Name; got != want || hasLeft != (want != "0") {
+				t.Errorf("%s: the stream is at origin %s, want %s; has left the first: %v", name, got, want, hasLeft)
+			}
+		})
+	}
+	f("a replica", 2, "1", func(*fakeOrigin) {})
+	f("a slow response", 2, "1", func(o *fakeOrigin) { o.wakeAt = "DESCRIBE" })
+	f("slow media", 2, "1", func(o *fakeOrigin) { o.wakeAt = "media" })
+	for name, fault := range map[string]func(*fakeOrigin){
+		"no such stream": func(o *fakeOrigin) { o.codes["DESCRIBE"] = 404 },
+		"full":           func(o *fakeOrigin) { o.codes["SETUP"] = 453 },
+		"no media":       func(o *fakeOrigin) { o.sendsNothing = true },
+		"other tracks":   func(o *fakeOrigin) { o.sdp = sdpHead + sdpH261 },
+	} {
+		f(name, 2, "0", fault)
+		f(name+" before a replica", 3, "2", fault)
+	}
+}
+
+// The operator's new URL takes effect even if viewers must reconnect for it.
+func TestSourceLeavesOldURLForOtherTracks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := &drainingPool{originPool: newOriginPool(2), isSource: true}
+		pool.origins[1].sdp = sdpHead + sdpH261
+		feed := pool.drain(t)
+		proxy.Sleep(t.Context(), time.Second)
+		if feed.State() != live.Ended {
+			t.Errorf("the feed is %v at origin %s", feed.State(), feed.Origin().Name)
+		}
+	})
+}
+
+// If a drained origin stops during a move to a silent one, the failover to a third does not wait for that move.
+func TestDrainedOriginStopsDuringMove(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := &drainingPool{originPool: newOriginPool(3)}
+		pool.origins[1].sendsNothing = true
+		feed := pool.drain(t)
+		proxy.Sleep(t.Context(), time.Second)
+		pool.origins[0].kill(true)
+		if got := timeToMedia(t, feed, time.Now()); got != int(failoverTimeout.Seconds()) {
+			t.Errorf("media after %d s, want %v", got, failoverTimeout)
+		}
+	})
 }

@@ -92,16 +92,26 @@ func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
 
 // replace plays the connection, and returns when it has replaced old as the feed's source.
 func (s *upstreamSession) replace(ctx context.Context, old *upstreamSession) error {
+	_, isResumable := s.source.(live.ResumableSource)
+	if isResumable && old.isDraining && !s.isRTMPOrigin() {
+		old.closeSource() // s was described by its media, and continues where old has stopped
+		return s.play(ctx, s.sup.feed.Attach(s.sdp))
+	}
 	k := s.newStandby(old)
 	s.standby = k
 	old.successor.Store(k)
 	defer old.successor.Store(nil)
+	var lost <-chan struct{}
+	if old.isDraining && s.hasAlternative() {
+		lost = old.ended // a failover has shorter timeouts
+	}
 	err := s.play(ctx, nil)
 	if err == nil {
 		select {
 		case <-k.activated:
 		case <-s.ended:
 		case <-ctx.Done():
+		case <-lost:
 		}
 		err = live.ErrNoMedia
 	}
