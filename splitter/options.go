@@ -150,6 +150,9 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if !isSet(fs, "splitter.timeout") {
 			o.startTimeout = 2 * o.Timeout
 		}
+		if f := fs.Lookup("rtsp"); f != nil && f.Value.String() == "" && !isSet(fs, "splitter.udp") {
+			o.UDP = "" // RTSPS, HTTP tunnels and other edges carry the media in their connections
+		}
 		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
@@ -190,7 +193,7 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 func (o *Options) declareOutputFlags(fs *flag.FlagSet) {
 	fs.StringVar(&o.UDP, "splitter.udp", ":8000",
 		"`address` of the RTP port for RTSP viewers over UDP. The port must be even; RTCP uses the next one. Empty "+
-			"disables UDP")
+			"disables UDP, and is the default if -rtsp is empty")
 	fs.StringVar(&o.Multicast, "splitter.multicast", "",
 		"address `range` for RTSP multicast, such as 239.20.0.0/16. Each live stream gets one group. Empty disables"+
 			" multicast")

@@ -126,3 +126,25 @@ func TestExplicitTimeoutAlsoLimitsTheStart(t *testing.T) {
 		}
 	}
 }
+
+func TestRTPPortsNeedTheRTSPListener(t *testing.T) {
+	const anyPort = "127.0.0.1:0"
+	f := func(want bool, args ...string) {
+		t.Helper()
+		fs := flag.NewFlagSet("", flag.ContinueOnError)
+		fs.String("rtsp", ":8554", "")
+		build := Flags(fs)
+		proxytest.Must(t, fs.Lookup("splitter.udp").Value.Set(anyPort)) // as its default
+		proxytest.Must(t, fs.Parse(args))
+		mode, err := build(proxytest.Env(t))
+		proxytest.Must(t, err)
+		ports := mode.(*Splitter).env.UDP
+		defer ports.Close()
+		if got := ports != nil; got != want {
+			t.Errorf("%q: RTP ports are bound: %v", args, got)
+		}
+	}
+	f(true)
+	f(false, "-rtsp=")
+	f(true, "-rtsp=", "-splitter.udp="+anyPort)
+}
