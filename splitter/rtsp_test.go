@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy"
@@ -40,13 +41,37 @@ func TestPlayIgnoresRangeScaleAndSpeed(t *testing.T) {
 	}
 	f("200 npt=now-")
 	for _, r := range []string{"npt=0-", "npt=now-", "npt=0.000-", "npt=0.000-0.000", "npt=0.0-7.5", "npt=-5",
-		"npt=12:05:35.3-", "clock=19961108T143720.25Z-", "smpte=10:07:33-",
+		"npt=12:05:35.3-", "clock=19000101T000000Z-", "smpte=10:07:33-",
 		"smpte-30-drop=0:10:20-;time=19970123T153600Z", "nonsense", "npt=", "="} {
 		f("200 npt=now-", "Range: "+r)
 	}
 	f("200 npt=now- 1.0", "Scale: 2.0")
 	f("200 npt=now- 1.0 1.0", "scale: 1", "Speed: 0.5", "Range: npt=0-")
 	f("200 npt=now-  1.0", "Speed: 1.000")
+}
+
+// A live stream refuses a request for its past, but plays for a client that sends the present time.
+func TestPastOfUnrecordedStreamIsRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := startPipeEdge(t, edgeOptions(), newPipeCamera(t))
+		clock := func(d time.Duration) string { return time.Now().Add(d).UTC().Format("20060102T150405Z") }
+		f := func(want int, span string) {
+			t.Helper()
+			p := proxytest.NewPlayer(t, e.dialRTSP(t, "/cam"), "rtsp://edge/cam")
+			defer p.Conn.Close()
+			p.SaveSession(p.Request(200, "SETUP", "/trackID=0", "Transport", "RTP/AVP/TCP;interleaved=0-1"))
+			p.Request(want, "PLAY", "", "Range", "clock="+span)
+			p.Request(200, "PLAY", "")
+			p.Request(want, "PLAY", "", "Range", "clock="+span)
+			p.Frame()
+		}
+		f(457, "19961108T143720.25Z-")
+		f(457, clock(-30*time.Second)+"-")
+		f(457, clock(-10*time.Second)+"-"+clock(-5*time.Second))
+		f(200, clock(0)+"-")
+		f(200, clock(-10*time.Second)+"-"+clock(time.Hour))
+		f(200, clock(time.Hour)+"-")
+	})
 }
 
 // Tokens and passwords in request URLs never appear in responses.

@@ -24,6 +24,12 @@ import (
 // A clock range that starts this close to the present asks for the live stream. Clients' clocks may be ahead.
 const liveBefore, liveAfter = time.Second, 5 * time.Second
 
+// unrecordedBefore replaces liveBefore for a stream without time-shift, where a late clock would cost the viewer the
+// stream. It also covers a player that has read its clock before a slow camera started.
+const unrecordedBefore = 15 * time.Second
+
+var errNotRecorded = &proxy.Refusal{Reason: proxy.BadRange, Detail: "the stream is live, and is not time-shifted"}
+
 var errOutsideWindow = &proxy.Refusal{Reason: proxy.BadRange, Detail: "the time is outside the time-shift window"}
 
 // pastRequest returns the range of the window that a URL asks for. ok is false for any other URL.
@@ -103,9 +109,13 @@ func (v *vodSession) preparePast(req *wire.Request, until time.Time) (to time.Du
 
 // Seeks implements rtsp.Seeker.
 func (s *liveSession) Seeks(req *wire.Request) bool {
-	start, _, isClock := rtsp.ParseClockRange(req.Header.Get("Range"))
-	if !isClock || !s.feed.IsTimeshifted() || s.IsPeer() {
+	start, end, isClock := rtsp.ParseClockRange(req.Header.Get("Range"))
+	if !isClock || s.IsPeer() {
 		return false
+	}
+	if !s.feed.IsTimeshifted() {
+		hasEnded := end.After(start) && end.Before(time.Now())
+		return hasEnded || time.Since(start) > unrecordedBefore
 	}
 	return time.Since(start) > liveBefore || time.Until(start) > liveAfter
 }
@@ -135,6 +145,9 @@ func (s *liveSession) checkPast(ctx context.Context, req *wire.Request) error {
 	v, err := s.control.Viewer().ForRequest(req)
 	if !isClock || err != nil {
 		return err
+	}
+	if !s.feed.IsTimeshifted() {
+		return errNotRecorded
 	}
 	if s.isMulticast() {
 		return &proxy.Refusal{Reason: proxy.BadRange, Detail: "multicast is always live"}
