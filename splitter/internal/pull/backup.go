@@ -62,6 +62,7 @@ func (p *reconnectSupervisor) historyOf(origin string) *live.SegmentHistory {
 
 // markFailed makes the next attempts try an origin last.
 func (p *reconnectSupervisor) markFailed(origin string) {
+	p.avoid = origin
 	p.noteTried(origin)
 	if p.hasBackups() {
 		p.failures.Add(sourceOriginKey{p.feed.Path, origin}, time.Now())

@@ -205,13 +205,13 @@ func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
 	}
 	p.current = nil
 	if redirectTarget(err) == nil {
-		p.noteTried(conn.link.Origin)
+		p.avoid = conn.link.Origin
+		p.noteTried(p.avoid)
 	}
 }
 
 // noteTried records that an origin has failed.
 func (p *reconnectSupervisor) noteTried(origin string) {
-	p.avoid = origin
 	if !slices.Contains(p.tried, origin) {
 		p.tried = append(p.tried, origin)
 	}
@@ -349,8 +349,11 @@ func (s *upstreamSession) responseTimeout() time.Duration {
 // mayStartSlowly reports whether the server gets Config.StartTimeout, because no other origin remains to be tried. A
 // camera on a battery, or a server that starts streams on demand, may need that long.
 func (s *upstreamSession) mayStartSlowly() bool {
-	p := s.sup
-	return p.cfg.StartTimeout > p.cfg.Timeout && s.link.RTSP() && !p.hasAlternative(s.tried...)
+	return s.hasStartTimeout() && !s.sup.hasAlternative(s.tried...)
+}
+
+func (s *upstreamSession) hasStartTimeout() bool {
+	return s.sup.cfg.StartTimeout > s.sup.cfg.Timeout && s.link.RTSP()
 }
 
 // isUrgent reports whether the feed is in the first urgentTries attempts of a failover. Those attempts give up on a

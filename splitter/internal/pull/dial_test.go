@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"slices"
 	"strings"
@@ -10,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/search"
 	"weir/splitter/internal/live"
 )
 
@@ -201,4 +203,52 @@ func TestStalledCameraGetsNoStartTimeout(t *testing.T) {
 			t.Errorf("%d sessions, want 2", n)
 		}
 	})
+}
+
+// A searchedPool is an originPool of three origins whose links have a search. The balancer chooses origin 0.
+type searchedPool struct {
+	*originPool
+	budgets search.Budgets
+}
+
+func (*searchedPool) MarkFull(string, time.Duration) {}
+func (*searchedPool) RecordMiss(string)              {}
+func (*searchedPool) RecordFailure(string, error)    {}
+
+func (*searchedPool) Candidates() []search.Candidate {
+	return []search.Candidate{{Name: "0"}, {Name: "1"}, {Name: "2"}}
+}
+
+func (s *searchedPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	name := cmp.Or(w.Origin, "0")
+	link, err := s.origins[name[0]-'0'].dial(ctx, w)
+	if err == nil {
+		link.Origin, link.Search = name, search.NewIndex().New(search.Resource{Path: w.Path}, &s.budgets)
+		link.Search.Pool = s
+	}
+	return link, err
+}
+
+// A slow origin is the last candidate if the others lack the stream, whichever was asked first.
+func TestSearchWaitsForOnlyOriginWithStream(t *testing.T) {
+	f := func(step string, slow, othersCode, want int) {
+		synctest.Test(t, func(t *testing.T) {
+			pool, began := &searchedPool{originPool: newOriginPool(3)}, time.Now()
+			for _, o := range pool.origins {
+				t.Cleanup(o.close)
+				o.codes["DESCRIBE"] = othersCode
+			}
+			pool.origins[slow].wakeAt, pool.origins[slow].codes = step, nil
+			feed := newNode(t, defaultTimeouts, pool).open(t, "/cam")
+			proxytest.Must(t, feed.err)
+			feed.addViewer()
+			if got := timeToMedia(t, feed, began); got != want {
+				t.Errorf("slow %s at origin %d: media after %d s, want %d", step, slow, got, want)
+			}
+		})
+	}
+	f("DESCRIBE", 0, 404, 5+7)
+	f("DESCRIBE", 2, 404, 5+7)
+	f("media", 2, 404, 7)
+	f("DESCRIBE", 0, 200, 5)
 }

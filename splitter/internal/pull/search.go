@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
+	"sync"
 
 	"weir/proxy"
 	"weir/proxy/rtspclient"
@@ -28,6 +30,14 @@ func (a attempt) discard() {
 	}
 }
 
+// mayBeWaking reports whether the first pull of a feed has left a slow origin early, in favor of the others.
+func (a attempt) mayBeWaking() bool {
+	if a.conn == nil || a.conn.isReconnect || !errors.Is(a.err, context.DeadlineExceeded) {
+		return false
+	}
+	return a.conn.hasStartTimeout() && !a.conn.mayStartSlowly()
+}
+
 // abort ends the attempt after a panic.
 func (a *attempt) abort(err error) {
 	if a.conn != nil {
@@ -44,19 +54,48 @@ func (p *reconnectSupervisor) searchStream(
 	if conn == nil || conn.link.Search == nil || conn.isRaced {
 		return conn, err
 	}
+	var mu sync.Mutex
+	all := []attempt{{conn, err}}
 	best := search.Run(ctx, conn.link.Search, attempt{conn, err}.result(), search.Request[attempt]{
 		Ask: func(ctx context.Context, origin string) (attempt, search.Answer) {
 			a := p.openAt(ctx, origin, conn.link.Search)
+			mu.Lock()
+			defer mu.Unlock()
+			all = append(all, a)
 			return a, live.AnswerOf(a.err)
 		},
 		Discard: attempt.discard,
 	}).Value
+	best = p.awaitLastCandidate(ctx, best, all)
 	if best.conn == nil {
 		best.conn = conn
 	}
 	best.conn.isSearched = redirectTarget(best.err) == nil
 	p.noteOpened(best.conn, best.err)
 	return best.conn, best.err
+}
+
+// awaitLastCandidate takes the best and all attempts of a search. If only an origin that was too slow may still have
+// the stream, it asks that one again, now with Config.StartTimeout.
+func (p *reconnectSupervisor) awaitLastCandidate(ctx context.Context, best attempt, all []attempt) attempt {
+	for _, a := range all {
+		hasFailed := a.err != nil && !errors.Is(a.err, context.Canceled)
+		if hasFailed && a.conn != nil {
+			p.noteTried(a.conn.link.Origin)
+		}
+	}
+	if best.err == nil {
+		best.conn.tried = append(best.conn.tried, p.tried...)
+	}
+	i := slices.IndexFunc(all, attempt.mayBeWaking)
+	isSettled := live.AnswerOf(best.err).Verdict > search.Lacks || ctx.Err() != nil
+	if i < 0 || isSettled || p.hasAlternative(p.tried...) {
+		return best
+	}
+	if a := p.openAt(ctx, all[i].conn.link.Origin, all[i].conn.link.Search); a.err == nil {
+		return a
+	}
+	return best
 }
 
 // openAt reads the SDP at one origin of the search s. It may be called concurrently.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/proxy/proxytest"
+	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )
@@ -321,6 +323,7 @@ type drainingPool struct {
 	*originPool
 	leave    chan struct{}
 	isSource bool
+	open     live.OpenSourceFunc // nil for RTSP
 }
 
 func (s *drainingPool) Source(string) bool { return s.isSource }
@@ -345,7 +348,11 @@ func (s *drainingPool) drain(t *testing.T) *openedFeed {
 		t.Cleanup(o.close)
 	}
 	s.leave = make(chan struct{})
-	f := newNode(t, defaultTimeouts, s).open(t, "/cam")
+	n := newNode(t, defaultTimeouts, s)
+	if s.open != nil {
+		n.cfg.Open = s.open
+	}
+	f := n.open(t, "/cam")
 	f.addViewer()
 	proxy.Sleep(t.Context(), 2*time.Second)
 	close(s.leave)
@@ -407,6 +414,44 @@ func TestDrainedOriginStopsDuringMove(t *testing.T) {
 		pool.origins[0].kill(true)
 		if got := timeToMedia(t, feed, time.Now()); got != int(failoverTimeout.Seconds()) {
 			t.Errorf("media after %d s, want %v", got, failoverTimeout)
+		}
+	})
+}
+
+// A resumingSource takes its position from the previous one, as Icecast, FLV and HLS sources do.
+type resumingSource struct {
+	t        *testing.T
+	isClosed atomic.Bool
+	follows  *atomic.Int32 // counts the sources that have followed a closed one
+}
+
+func (s *resumingSource) Description() *sdp.Session { return parseSDP(s.t, sdpHead+sdpH264) }
+func (s *resumingSource) Close()                    { s.isClosed.Store(true) }
+
+func (s *resumingSource) Follow(previous live.ResumableSource) {
+	if p, ok := previous.(*resumingSource); ok && p.isClosed.Load() {
+		s.follows.Add(1)
+	}
+}
+
+func (s *resumingSource) Run(ctx context.Context, to live.Sink) error {
+	for n := uint32(0); proxy.Sleep(ctx, 40*time.Millisecond); n++ {
+		to.Packet(0, keyframePacket(n)[4:], time.Now())
+	}
+	return ctx.Err()
+}
+
+func TestDrainResumesWhereOldSourceHasStopped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var follows atomic.Int32
+		pool := &drainingPool{originPool: newOriginPool(2)}
+		pool.open = func(context.Context, *proxy.Link, live.OpenSourceOptions) (live.Source, error) {
+			return &resumingSource{t: t, follows: &follows}, nil
+		}
+		feed := pool.drain(t)
+		proxy.Sleep(t.Context(), time.Second)
+		if follows.Load() != 1 || feed.Origin().Name != "1" || timeToMedia(t, feed, time.Now()) != 0 {
+			t.Errorf("%d sources have resumed, and the stream is at origin %s", follows.Load(), feed.Origin().Name)
 		}
 	})
 }
