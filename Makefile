@@ -219,6 +219,10 @@ bench: ## run the benchmarks
 bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk and h2load, and takes four minutes
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
+.PHONY: bench-crowd
+bench-crowd: ## send an edge more HLS viewers than its CPU can serve, three times; needs root, and nine minutes
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkCrowd$$' -benchtime 1x -count 3 -timeout 30m ./cmd/weir/e2e/bench
+
 .PHONY: bench-offload
 bench-offload: ## measure a cache's origin traffic, disk writes and CPU; needs trafficserver, and a minute per row; ROWS='small-disk|small-ats'
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkOffload$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench
