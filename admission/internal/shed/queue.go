@@ -25,6 +25,8 @@ const (
 // A Queue hands out tokens in the order of arrival. Like CoDel (RFC 8289), it absorbs a burst, but keeps a standing
 // queue short.
 type Queue struct {
+	isFinal bool // a token admits the viewer, and does not just lead to another queue
+
 	mu         sync.Mutex
 	tokens     int
 	waiting    list.List // of chan struct{}, which is closed to pass a token
@@ -61,7 +63,7 @@ func (q *Queue) Await(ctx context.Context, waited time.Duration) bool {
 	served := q.served
 	q.mu.Unlock()
 
-	if timesOut(ctx, granted, timeout) && q.isDraining(served) {
+	if timesOut(ctx, granted, timeout) && q.isFinal && q.isDraining(served) {
 		timesOut(ctx, granted, timeout/2)
 	}
 

@@ -71,7 +71,7 @@ type state struct {
 func New(o Limits, log *zap.Logger) *Shedder {
 	ls := &Shedder{
 		Measure: newSampler(), MeasureCPU: newCPUSampler(), Audience: func() Audience { return Audience{} },
-		log: log, isOver: map[string]bool{},
+		Viewers: Queue{isFinal: true}, log: log, isOver: map[string]bool{},
 	}
 	ls.SetLimits(o)
 	ls.state.Store(&state{Utilization: Utilization{unknown, unknown}, cpu: unknown})
