@@ -141,6 +141,8 @@ type OpenSourceOptions struct {
 	RefuseRelay bool
 	// HasAlternative reports whether another origin could serve the stream now.
 	HasAlternative func() bool
+	// Draining is notified if the server wants the session to move. If it is nil, Run returns ErrOriginDraining.
+	Draining chan struct{}
 	// Expected are the tracks that a source should assume if it learns its tracks from the media.
 	Expected ExpectedTracks
 	// Hops lets edges of other tiers detect a loop; see Feed.Hops.

@@ -39,6 +39,7 @@ type upstreamSession struct {
 	isRaced        bool          // an originRace has asked them
 	onFound        func()        // see live.OpenSourceOptions
 	tracksTimeout  time.Duration // likewise
+	draining       chan struct{} // likewise
 	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
 	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
 	tried          []string      // this origin, and those that were found unsuitable before it
@@ -98,7 +99,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
-		Credential: s.credential, TracksTimeout: s.tracksTimeout,
+		Credential: s.credential, TracksTimeout: s.tracksTimeout, Draining: s.draining,
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

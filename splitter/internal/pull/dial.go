@@ -237,7 +237,7 @@ func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *ups
 	others, known := append(slices.Clone(p.mismatched), link.Origin), p.mismatchedAt
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
-		credential: credential, tried: slices.Concat(others, p.tried),
+		credential: credential, tried: slices.Concat(others, p.tried), draining: make(chan struct{}, 1),
 	}
 	if proxy.Schemes[u.Scheme].Protocol == "rtmp" && p.mayUseRTMP() {
 		conn.onFound = func() {}

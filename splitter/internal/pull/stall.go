@@ -30,11 +30,14 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 				return singleStreamError{s.err}
 			}
 			return s.err
+		case <-s.draining:
+			if !s.beginDrain() {
+				return live.ErrOriginDraining
+			}
 		case <-s.link.Leave:
 			s.link.Leave = nil
 			switch {
-			case !s.isPeer() && s.canOverlap():
-				s.isDraining, s.sup.avoid = true, s.link.Origin
+			case !s.isPeer() && s.beginDrain():
 			case s.isSuccessor:
 				s.isOutdated = true
 			case s.link.Own && s.sup.feed.NeedsExactMove():
@@ -60,10 +63,12 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 	}
 }
 
-// canOverlap reports whether the session may play on while its replacement starts. A trial pull has none, and the new
-// URL of a source may count toward the same connection limit as the old one.
-func (s *upstreamSession) canOverlap() bool {
-	return s.flow != nil && !(s.link.HasLimit && s.sup.isSource())
+// beginDrain lets the session play on until another origin delivers, and reports whether it can. A trial pull gets no
+// replacement, and the new URL of a source may count toward the same connection limit as the old one.
+func (s *upstreamSession) beginDrain() bool {
+	isLimited := s.link.HasLimit && s.sup.isSource()
+	s.isDraining, s.sup.avoid = s.flow != nil && !isLimited, s.link.Origin
+	return s.isDraining
 }
 
 func (s *upstreamSession) hasPassedTrial() bool {

@@ -90,7 +90,7 @@ func TestStallOfANewPull(t *testing.T) {
 	}
 }
 
-// A drain starts a move. An origin that sends REDIRECT, or responds to a keepalive with 503, is left at once.
+// A move starts if an origin drains, sends REDIRECT, or responds to a keepalive with 503.
 func TestLeavesDrainingOrigin(t *testing.T) {
 	f := func(what string, other bool, trigger func(o *fakeOrigin, leave chan struct{}), want error) {
 		t.Helper()
@@ -136,8 +136,8 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 		o.codes["OPTIONS"], o.codes["GET_PARAMETER"] = 503, 503
 	}
 	f("draining", false, func(_ *fakeOrigin, leave chan struct{}) { close(leave) }, moveError{})
-	f("REDIRECT", true, redirect, live.ErrOriginDraining)
-	f("503 to a keepalive", true, busy, live.ErrOriginDraining)
+	f("REDIRECT", true, redirect, moveError{})
+	f("503 to a keepalive", true, busy, moveError{})
 	f("503 without an alternative", false, busy, context.DeadlineExceeded)
 }
 

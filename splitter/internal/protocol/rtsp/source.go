@@ -245,7 +245,7 @@ func (s *pullSource) onRTCP(track int, pkt []byte) {
 func (s *pullSource) onKeepaliveRefused(res *rtspclient.StatusError) error {
 	switch {
 	case res.Code == 503 && s.opt.HasAlternative():
-		return fmt.Errorf("%w: %w", res, live.ErrOriginDraining)
+		return s.drain(res)
 	case res.Code == 401, res.Code == 454:
 		return res
 	}
@@ -256,8 +256,19 @@ func (s *pullSource) onKeepaliveRefused(res *rtspclient.StatusError) error {
 // configuration decides which origins have the stream.
 func (s *pullSource) onRequest(method string) {
 	if method == "REDIRECT" && s.sink.Load() != nil && s.opt.HasAlternative() {
-		s.stop(fmt.Errorf("REDIRECT: %w", live.ErrOriginDraining))
+		if err := s.drain(errors.New(method)); err != nil {
+			s.stop(err)
+		}
 	}
+}
+
+// drain reports that the server wants the session to move. It returns an error if the session must end for that.
+func (s *pullSource) drain(cause error) error {
+	if s.opt.Draining == nil || s.isPeer() {
+		return fmt.Errorf("%w: %w", cause, live.ErrOriginDraining)
+	}
+	proxy.Notify(s.opt.Draining)
+	return nil
 }
 
 // classify wraps an error of the RTSP client in a live.SourceError. Network errors and nil are returned unchanged.
