@@ -216,3 +216,27 @@ func TestRulesDoNotAnswerPeers(t *testing.T) {
 		dialRaw(t, edge.http).want("GET /1.ts\nX-Forwarded-Proto: https\nReferer: https://example.com/", "200 OK")
 	}
 }
+
+func TestCORSRuleAnswersPreflightsOfReads(t *testing.T) {
+	t.Parallel()
+	const asks = "\nAccess-Control-Request-Headers: authorization\nAccess-Control-Request-Method: "
+	const site = "\nOrigin: https://a.test"
+	for _, mode := range []string{"splitter,cache", "cache", "passthrough"} {
+		p := startProgram(t, "-mode %s -origin %s -rule /tv#cors=https://a.test -rule /all#cors=*",
+			mode, startSegmentOrigin(t))
+		c := dialRaw(t, p.http)
+		for name, method := range map[string]string{"a.m3u8": "GET", "a.key": "GET", "poster.jpg": "HEAD"} {
+			c.want("OPTIONS /tv/"+name+site+asks+method, "204 No", "Allow-Origin: https://a.test",
+				"Allow-Headers: authorization", "Allow-Credentials: true")
+		}
+		for path, want := range map[string]string{"/tv/a.key": "", "/all/a.key": "*"} {
+			h := c.want("OPTIONS "+path+"\nOrigin: https://b.test"+asks+"GET", "204 No")
+			if h.Get("Access-Control-Allow-Origin") != want || h["Access-Control-Allow-Credentials"] != nil {
+				t.Errorf("%s: another site gets %v for %s", mode, h, path)
+			}
+		}
+		c.want("OPTIONS /tv/api"+site+asks+"PUT", "200 OK", "media")
+		c.want("OPTIONS /tv/api"+site, "200 OK", "media")
+		c.want("OPTIONS /other/api"+site+asks+"GET", "200 OK", "media")
+	}
+}

@@ -115,6 +115,8 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		refuse(refusalWriter{w, rules, rec}, r, err)
 	case answer.Action != httprule.Serve:
 		f.respond(refusalWriter{w, rules, rec}, r, v, answer)
+	case isReadPreflight(r) && rules.Rules.SetsCORS():
+		serveRulePreflight(refusalWriter{w, rules, rec}, r)
 	default:
 		f.outcomes.Begin(rec)
 		f.serve(w, r, path, rules, rec)

@@ -89,6 +89,22 @@ func (f *Front) ruleRequest(v *proxy.Viewer, c *conn, header func(name string) s
 	}
 }
 
+// isReadPreflight reports whether r is the CORS preflight request of a GET or HEAD.
+func isReadPreflight(r *http.Request) bool {
+	if r.Method != http.MethodOptions || r.Header.Get("Origin") == "" {
+		return false
+	}
+	method := r.Header.Get("Access-Control-Request-Method")
+	return method == http.MethodGet || method == http.MethodHead
+}
+
+// serveRulePreflight responds to a preflight under a cors rule, which leaves the permission to send cookies only to the
+// sites that it names. Whether they may read the response to such a request is still up to the origin.
+func serveRulePreflight(w refusalWriter, r *http.Request) {
+	w.Header().Set("Access-Control-Allow-Credentials", "true")
+	servePreflight(w, r)
+}
+
 // respond writes a rule's redirect, or its status that denies nothing.
 func (f *Front) respond(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, a httprule.Answer) {
 	if servePreflight(w, r) { // it must not be redirected

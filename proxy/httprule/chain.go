@@ -50,6 +50,9 @@ func (c Chain) Allows(method string) bool {
 // sites returns the sites that may read responses, or nil if the mode decides.
 func (c Chain) sites() siteList { return c.last(func(r *Rule) bool { return r.sites != nil }).sites }
 
+// SetsCORS reports whether a rule has the option cors.
+func (c Chain) SetsCORS() bool { return c.sites() != nil }
+
 func (c Chain) sets(option string) bool {
 	return slices.ContainsFunc(c, func(r *Rule) bool { return r.sets(option) })
 }
