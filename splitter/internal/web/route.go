@@ -82,6 +82,8 @@ func (r *Route) match(base string, isTopLevel bool) (suffix string) {
 	return suffix
 }
 
+func (r *Route) isFor(stream string) bool { return r.IsFor == nil || r.IsFor(stream) }
+
 func (r *Route) isExtension() bool { return strings.HasPrefix(r.Suffix, ".") }
 
 func (r *Route) hasPrefixOf(suffix string) bool {
@@ -144,8 +146,7 @@ func isRead(method string) bool { return method == http.MethodGet || method == h
 func (s *Router) resolveOwn(method, path string, slash int) (route proxy.Route, ok bool) {
 	for _, r := range s.routes {
 		suffix := r.match(path[slash:], slash == 0)
-		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) &&
-			(r.IsFor == nil || r.IsFor(path[:slash])) {
+		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) && r.isFor(path[:slash]) {
 			route = s.resolveSuffix(r, path, suffix)
 			if route.Kind == proxy.RoutePublish || route.Kind == proxy.RouteSession {
 				route.Alias = s.cfg.Feeds.Alias(route.Stream)

@@ -141,7 +141,8 @@ func (s *Router) servePreflight(w http.ResponseWriter, r *http.Request) bool {
 func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	route := s.resolved(p.Viewer, http.MethodGet, p.Path)
 	if own := s.reserved(route.Suffix); own != nil {
-		if own.Kind != route.Kind || own.Hit == nil || strings.Contains(p.Query, "utc=") {
+		isOwn := own.Kind == route.Kind && own.isFor(route.Stream)
+		if !isOwn || own.Hit == nil || strings.Contains(p.Query, "utc=") {
 			return nil
 		}
 		return own.Hit(p, route)
@@ -221,6 +222,7 @@ func (s *Router) handlerFor(r *http.Request, route proxy.Route) Handler {
 	v, path, entry := proxy.ViewerFrom(r.Context()), r.URL.Path, s.entry(route)
 	switch {
 	case !isRead(r.Method) && entry == nil, v.Recorded, route.Kind == proxy.RouteVOD:
+	case entry != nil && entry.Prefix != "" && !entry.isFor(route.Stream): // an upper tier may have generated the name
 	case entry != nil && (entry.Accepts == nil && !v.Peer || entry.Accepts != nil && entry.Accepts(r)):
 		return s.authorized(route, entry)
 	case v.Peer, entry != nil && route.Stream != path:
