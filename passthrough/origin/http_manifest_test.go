@@ -184,3 +184,36 @@ func TestManifestBuffersAreBounded(t *testing.T) {
 		t.Errorf("too long: %d bytes, header %v", len(got), res.Header)
 	}
 }
+
+func TestForwardedPrefixIsNotAddedAgain(t *testing.T) {
+	f := func(origin, written, want string) {
+		t.Helper()
+		b := balancerAt(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Location", written)
+			io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n"+written+"\n")
+		}, "-origin", origin)
+		res, text := exchangeWith(t, b, "GET /tv/x/a.m3u8")
+		if got := res.Header.Get("Location"); got != want || !strings.HasSuffix(text, "\n"+want+"\n") {
+			t.Errorf("%s: %s became %s and %q, want %s", origin, written, got, text, want)
+		}
+	}
+	const options = "#path=/tv,strip,header=X-Forwarded-Prefix: /tv"
+	f("http://a"+options, "/tv/1.ts", "/tv/1.ts")
+	f("http://a"+options+"/", "http://a/tv/1.ts", "/tv/1.ts")
+	f("http://a/app"+options, "http://a/tv/1.ts", "/tv/1.ts")
+	f("http://a"+options, "/1.ts", "/tv/1.ts")
+	f("http://a"+options, "/tv2/1.ts", "/tv/tv2/1.ts")
+	f("http://a"+options, "../tv/1.ts", "../tv/1.ts")
+	f("http://a/tv/hls"+options, "/tv/hls/1.ts", "/tv/1.ts")
+	f("http://a#path=/tv,strip", "/tv/1.ts", "/tv/tv/1.ts")
+
+	b := balancerAt(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Host == "a" {
+			http.Redirect(w, r, "http://b/tv/1.ts", http.StatusFound)
+		}
+		io.WriteString(w, r.Host+r.URL.Path)
+	}, "-origin", "http://a"+options, "-origin", "http://b"+options+",backup")
+	if _, got := exchangeWith(t, b, "GET /tv/1.ts"); got != "b/1.ts" {
+		t.Errorf("a redirect between the origins led to %q", got)
+	}
+}

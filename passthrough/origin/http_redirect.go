@@ -57,7 +57,9 @@ func (hr *httpRouter) follow(o *origin, req, out *http.Request, w httpclient.Hea
 			out.Header = withoutCredentials(out.Header)
 		}
 		redirects = append(redirects, res.Header)
-		proxy.SetPath(out.URL, to.EscapedPath())
+		if to.Path != req.URL.Path || !next.HasForwardedPrefix(to.EscapedPath()) {
+			proxy.SetPath(out.URL, to.EscapedPath())
+		}
 		if w.OnExpiry != nil { // an attempt is hedged only once
 			w.Soft = 0
 		}

@@ -144,7 +144,11 @@ func (x *exchange) edgePathOf(r reference, base manifesturi.Base) string {
 	if base == manifesturi.Foreign || !isHTTP || !climbs && !strings.HasPrefix(r.path, "/") {
 		return ""
 	}
-	o, local := x.edgePath(x.originsAt(r.scheme, r.authority), resolvePath(x.out.URL, r.path))
+	resolved := resolvePath(x.out.URL, r.path)
+	if !strings.HasPrefix(r.path, "/") && x.o.HasForwardedPrefix(resolved) { // a folder that is named like the prefix
+		return ""
+	}
+	o, local := x.edgePath(x.originsAt(r.scheme, r.authority), resolved)
 	if o == nil || r.authority == "" && local == resolvePath(x.req.URL, r.path) {
 		return ""
 	}

@@ -236,12 +236,25 @@ func (c *Entry) localURL(raw, host, requested string) string {
 // LocalPath is the inverse of HTTPURL for an escaped path. It restores the prefix that is stripped from the canonical
 // path beside. ok is false for a path outside the base path.
 func (c *Entry) LocalPath(escaped, beside string) (local string, ok bool) {
+	if c.HasForwardedPrefix(escaped) && c.strippedPrefix(beside) != "" {
+		return escaped, true
+	}
 	rest, ok := strings.CutPrefix(escaped, strings.TrimSuffix(c.URL.EscapedPath(), "/"))
 	if !ok || rest != "" && rest[0] != '/' {
 		return "", false
 	}
 	// Use exactly one leading slash, because two would start a host name.
 	return "/" + strings.TrimLeft(escapePath(c.strippedPrefix(beside))+rest, "/"), true
+}
+
+// HasForwardedPrefix reports whether an escaped path starts with the X-Forwarded-Prefix of the option header, rather
+// than with the base path. The origin has then restored the stripped prefix itself.
+func (c *Entry) HasForwardedPrefix(escaped string) bool {
+	startsWith := func(prefix string) bool {
+		prefix = strings.Trim(prefix, "/")
+		return prefix != "" && pathrule.IsUnder(escaped, "/"+prefix)
+	}
+	return c.StripsPrefix && startsWith(c.Header.Get("X-Forwarded-Prefix")) && !startsWith(c.URL.EscapedPath())
 }
 
 // MovesPaths reports whether a file has another path at the origin than at the edge.
