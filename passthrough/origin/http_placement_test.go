@@ -312,3 +312,46 @@ func TestFailoverToAFrozenOrigin(t *testing.T) {
 		}
 	})
 }
+
+func TestRestartedPackagerYieldsToItsReplica(t *testing.T) {
+	for _, url := range []string{"/live/index.m3u8", "/live/index.mpd"} {
+		for _, replica := range []string{"continues", "has lower numbers", "freezes"} {
+			withPackagers(t, 2, func(t *testing.T, b *Balancer, origins map[string]*packager) {
+				used, last := reload(t, b, 1, url)
+				other, want := map[string]string{"a": "b", "b": "a"}[used], used
+				origins[used].lag.Store(100)
+				switch replica {
+				case "continues":
+					want = other
+				case "has lower numbers":
+					origins[other].lag.Store(50)
+				case "freezes":
+					origins[other].frozenAt.Store(int64(last))
+				}
+				time.Sleep(7 * time.Second)
+				if got := watch(t, b, url, 10*time.Second); len(got) != 1 || got[0] != want {
+					t.Errorf("%s, the replica %s: served by %v, want %s", url, replica, got, want)
+				}
+				if n := status(b)[other[0]-'a'].Dials; want == used && n != 1 {
+					t.Errorf("%s, the replica %s: it was asked %d times, want once", url, replica, n)
+				}
+			})
+		}
+	}
+}
+
+// If the encoder of both origins restarts, the search finds a new playlist, which is renumbered as after a move.
+func TestRestartOfAllPackagersKeepsNumbers(t *testing.T) {
+	withPackagers(t, 2, func(t *testing.T, b *Balancer, origins map[string]*packager) {
+		last := sequence(t, b, "/live/index.m3u8")
+		origins["a"].lag.Store(102)
+		origins["b"].lag.Store(102)
+		time.Sleep(7 * time.Second)
+		for i := range uint64(10) {
+			if got, want := sequence(t, b, "/live/index.m3u8"), last+1+i; got != want {
+				t.Errorf("the sequence number is %d, want %d", got, want)
+			}
+			time.Sleep(2 * time.Second)
+		}
+	})
+}

@@ -87,7 +87,8 @@ func (h *head) observe(res Response, now time.Time) {
 }
 
 // SeeksLiveManifest reports whether res is the manifest of a stalled or slow stream for which other origins should be
-// asked now. That is repeated once per target duration, unless the client has seen a newer one. r may be nil.
+// asked now. That is repeated once per target duration, unless the client has seen a newer one. They are also asked
+// before the client's manifest steps back. r may be nil.
 func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 	if !r.IsManifest() || !res.hasPosition() && res.StatusCode != http.StatusNotModified { // the cache revalidates
 		return false
@@ -106,7 +107,12 @@ func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 			h.soughtAt = now
 		}
 	})
-	return seeks
+	return seeks || r.stepsBack(res)
+}
+
+// stepsBack reports whether res is older than what the client has seen, which is too long ago to withhold res.
+func (r *Request) stepsBack(res Response) bool {
+	return res.isCompared() && res.Manifest.position.IsBefore(r.seen.Position) && !r.IsOutdated(res)
 }
 
 // CanReplace reports whether res is a live manifest that the viewers of a stalled or slow one can continue with.
@@ -121,7 +127,7 @@ func (r *Request) CanReplace(res, poor Response) bool {
 	switch {
 	case h.IsEnded != old.IsEnded && h.IsEnded, h.isStalled(now):
 		return false
-	case res.Manifest.continuity == renumbered:
+	case res.Manifest.continuity == renumbered, r.stepsBack(poor) && r.seen.IsBefore(h.Position):
 		return !r.IsOutdated(res)
 	case old.isStalled(now):
 		return !h.IsEnded && !r.IsOutdated(res) && (h.isDated || old.IsBefore(h.Position))
