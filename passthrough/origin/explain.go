@@ -2,6 +2,7 @@ package origin
 
 import (
 	"net/url"
+	"slices"
 
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
@@ -37,7 +38,11 @@ func (b *Balancer) Destinations(isHTTP bool, u *url.URL) (all []Destination) {
 	if p == nil {
 		return all
 	}
-	for _, o := range p.origins {
+	origins := p.origins
+	if isHTTP {
+		origins = slices.Concat(b.table.foldersAt(u.Path).origins, origins)
+	}
+	for _, o := range origins {
 		d := destinationOf(o.Entry, u)
 		d.Name, d.State = o.name, o.health.State()
 		if !p.source {

@@ -1,12 +1,17 @@
 package origin
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"net/http"
 	"os"
 	"slices"
 
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/folder"
+	"weir/passthrough/internal/httpclient"
+	"weir/proxy/outcome"
 	"weir/proxy/pathrule"
 	"weir/proxy/search"
 )
@@ -15,42 +20,96 @@ var _ search.LocalFiles = (*Balancer)(nil)
 
 // IsLocal reports whether only local folders serve an HTTP path. Its files are then not cached, and do not count toward
 // the uplink. IsLocal takes no lock.
-func (b *Balancer) IsLocal(path string) bool {
-	pools := b.table.localPools.Load()
-	if pools == nil {
-		return false
-	}
-	isLocal, _ := pools.Lookup(path)
-	return isLocal
+func (b *Balancer) IsLocal(path string) bool { return b.table.foldersAt(path).isLocal }
+
+// A folderSet holds the folders that have the prefix of an HTTP pool. They are no mirrors of its servers, and so take
+// no part in balancing or the search.
+type folderSet struct {
+	pool    *pool
+	origins []*origin // in the configured order
+	isLocal bool      // the pool has no servers
 }
 
-// indexFolders updates localPools. t.mu must be held.
+func (t *originTable) foldersAt(path string) (set folderSet) {
+	if sets := t.folders.Load(); sets != nil {
+		set, _ = sets.Lookup(cmp.Or(path, "/"))
+	}
+	return set
+}
+
+// indexFolders updates t.folders. t.mu must be held.
 func (t *originTable) indexFolders() {
-	if !slices.ContainsFunc(t.pools, (*pool).isLocal) {
-		t.localPools.Store(nil)
+	all := slices.DeleteFunc(t.allLocked(), func(o *origin) bool { return !o.IsFolder() })
+	if len(all) == 0 {
+		t.folders.Store(nil)
 		return
 	}
-	pools := &pathrule.Table[bool]{}
+	sets := &pathrule.Table[folderSet]{}
 	for prefix, p := range t.poolsOf(httpProtocol).All() {
-		pools.Set(prefix, p.isLocal())
+		isOutside := func(o *origin) bool { return !slices.Contains(p.configs, o.Entry) }
+		sets.Set(prefix, folderSet{p, slices.DeleteFunc(slices.Clone(all), isOutside), p.isLocal()})
 	}
-	t.localPools.Store(pools)
+	t.folders.Store(sets)
+}
+
+// folderFor returns the folder that can respond to req, or nil. If isBackup is set, the servers are asked first.
+func (t *originTable) folderFor(req *http.Request, path string) (found *origin, isBackup bool) {
+	set := t.foldersAt(path)
+	if set.isLocal && len(set.origins) == 1 {
+		return set.origins[0], false
+	}
+	isOpenRead := isGetOrHead(req) && req.URL.Host == ""
+	for _, o := range set.origins {
+		switch {
+		case !isOpenRead || !folder.Has(o.Folder, o.HTTPURL(req.URL).Path):
+		case !o.IsBackup() && !o.isDrained():
+			return o, false
+		case found == nil:
+			found = o
+		}
+	}
+	if set.isLocal {
+		return cmp.Or(found, set.origins[0]), false
+	}
+	return found, found != nil && t.anyUsable(set.pool, selectionCriteria{protocol: httpProtocol, path: path}) != nil
+}
+
+func (o *origin) isDrained() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.agent.isDraining()
+}
+
+// readFolder returns the response of the folder o, which costs none of the request's attempts.
+func (hr *httpRouter) readFolder(req *http.Request, o *origin) (httpAttempt, error) {
+	ctx := search.WithAttempts(req.Context(), nil)
+	rr := &retryableRequest{router: hr, req: req, ctx: ctx, body: httpclient.NewRetryableBody(nil)}
+	rr.hardTimeout = headerTimeoutOf(req, rr.body)
+	a := rr.attempt(ctx, o, httpclient.HeaderTimeout{})
+	if a.err != nil {
+		return a, rr.failure()
+	}
+	outcome.TraceOf(ctx).SetSupplier(o.name, false)
+	hr.recorder.recordSuccess(o)
+	return a, nil
+}
+
+// isRefusal reports whether a server may have denied the viewer access. A private bucket does not see the viewer.
+func (rr *retryableRequest) isRefusal(a httpAttempt) bool {
+	answer := rr.answerOf(a)
+	if answer.Verdict == search.Lacks && a.o.Bucket == nil {
+		return answer.Status == http.StatusForbidden || search.AttemptsOf(rr.ctx).DoubtsLack()
+	}
+	return answer.Verdict == search.Refuses
 }
 
 func (p *pool) isLocal() bool {
 	return !slices.ContainsFunc(p.configs, func(e *catalog.Entry) bool { return !e.IsFolder() })
 }
 
-// serverPools returns copies of the pools without their folders, which are always up and so say nothing about
-// readiness. t.mu must be held.
-func (t *originTable) serverPools() (all []*pool) {
-	for _, p := range t.pools {
-		if !p.isLocal() {
-			servers := slices.DeleteFunc(slices.Clone(p.origins), func(o *origin) bool { return o.IsFolder() })
-			all = append(all, &pool{protocol: p.protocol, path: p.path, origins: servers})
-		}
-	}
-	return all
+// serverPools returns the pools that count for readiness. Folders do not, since they are always up. t.mu must be held.
+func (t *originTable) serverPools() []*pool {
+	return slices.DeleteFunc(slices.Clone(t.pools), (*pool).isLocal)
 }
 
 // FolderWarnings describes the file:// origins that cannot be opened now.

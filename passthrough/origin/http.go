@@ -53,7 +53,8 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	body := httpclient.NewRetryableBody(req.Body)
 	best, err := b.router.route(req, body, req.URL.Path)
-	body.Release(err == nil)
+	isFromFolder := best.o != nil && best.o.IsFolder() // which does not get the body
+	body.Release(err == nil && !isFromFolder)
 	if err != nil {
 		b.hintAtGroups(req.URL.Path, err)
 		return nil, err
@@ -93,15 +94,34 @@ const prefetchHeadroom = 2
 
 // route sends req to the origins that serve path, and returns the attempt whose response is to be served.
 func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, path string) (httpAttempt, error) {
+	folder, isBackup := hr.table.folderFor(req, path)
+	if folder != nil && !isBackup {
+		return hr.readFolder(req, folder)
+	}
+	rr := &retryableRequest{router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body)}
+	if folder == nil {
+		return rr.askServers(path)
+	}
+	rr.hasBackupFolder = true
+	if !consistency.IsBlockingReload(req.URL) { // a server that hangs must not use up the viewer's time
+		rr.hardTimeout = min(cmp.Or(rr.hardTimeout, never), hr.opts.Timeout)
+	}
+	best, err := rr.askServers(path)
+	if rr.isRefused.Load() || err == nil && best.res.StatusCode < http.StatusBadRequest {
+		return best, err
+	}
+	best.close()
+	return hr.readFolder(req, folder)
+}
+
+// askServers is route without the folders.
+func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
+	hr, req := rr.router, rr.req
 	q := selectionCriteria{
 		protocol: httpProtocol, path: path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
-		needsServer: !isGetOrHead(req),
 	}
 	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
 		q.headroom = prefetchHeadroom
-	}
-	rr := &retryableRequest{
-		router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body),
 	}
 	rr.ctx = req.Context()
 	attempts := search.AttemptsOf(rr.ctx)

@@ -45,6 +45,9 @@ type retryableRequest struct {
 	late      chan httpAttempt // delivers the first attempt if that is slow; otherwise nil
 	isStalled bool             // the first response is the manifest of a stalled or slow stream
 
+	hasBackupFolder bool        // it has the file
+	isRefused       atomic.Bool // by any server; set only with hasBackupFolder
+
 	isLooping atomic.Bool // the first attempt or its timer has started the loop
 
 	mu          sync.Mutex
@@ -195,6 +198,9 @@ func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient
 		a.close()
 		a = httpAttempt{o: o}
 		a.err = rr.send(ctx, &a, w)
+	}
+	if rr.hasBackupFolder && rr.isRefusal(a) {
+		rr.isRefused.Store(true)
 	}
 	isAbandoned := ctx.Err() != rr.ctx.Err() || errors.Is(a.err, httpclient.ErrHedged)
 	if a.err != nil && !isAbandoned {

@@ -40,7 +40,7 @@ type pool struct {
 	hasBackup bool // one of the origins is a backup -origin
 	hasMax    bool // one of the origins has the option max
 	configs   []*catalog.Entry
-	origins   []*origin
+	origins   []*origin // without folders; see folderSet
 	rr        roundRobinState
 	sampler   randomOriginSampler
 	usedAt    time.Time // when a listed source was last dialed or had a session
@@ -69,7 +69,6 @@ type selectionCriteria struct {
 	location     search.Location // which origins have the stream
 	isUnknown    bool            // no origin has served it yet
 	isStream     bool            // it is a stream or manifest, rather than a file
-	needsServer  bool            // no folder serves the method, so the servers of the pool get the request
 	isNewcomer   bool            // an origin whose queue persists counts as full
 	dryRun       bool            // make no reservation, and do not advance the round robin
 }
@@ -246,9 +245,6 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		if !isNamed || q.protocol == rtspProtocol && !o.IsRTSP() { // a source may have URLs that cannot be relayed
 			continue
 		}
-		if q.needsServer && o.IsFolder() && !p.isLocal() {
-			continue
-		}
 		set.matched++
 		if q.origin == "" && slices.Contains(q.avoid, o.name) {
 			continue
@@ -362,6 +358,9 @@ func (p *pool) refill(origins map[*catalog.Entry][]*origin) {
 	p.origins, p.isMixed, p.hasMax = nil, false, false
 	kept := roundRobinState{}
 	for _, s := range p.configs {
+		if s.IsFolder() {
+			continue
+		}
 		p.isMixed = p.isMixed || s.Protocol() != p.configs[0].Protocol()
 		p.hasMax = p.hasMax || s.Max > 0
 		for _, o := range origins[s] {

@@ -88,7 +88,8 @@ func (b *Balancer) Sessions() map[string]int {
 	return all
 }
 
-// isAloneInPool reports whether o is the only origin for some path. t.mu must be held.
+// isAloneInPool reports whether o is a folder, or the only server for some path. t.mu must be held.
 func (t *originTable) isAloneInPool(o *origin) bool {
-	return slices.ContainsFunc(t.pools, func(p *pool) bool { return len(p.origins) == 1 && p.origins[0] == o })
+	isOnly := func(p *pool) bool { return len(p.origins) == 1 && p.origins[0] == o }
+	return o.IsFolder() || slices.ContainsFunc(t.pools, isOnly)
 }

@@ -19,7 +19,7 @@ type originTable struct {
 	opts    *Options
 	index   *search.Index // which origins have which streams
 
-	localPools atomic.Pointer[pathrule.Table[bool]] // pool.isLocal by prefix; nil if no pool is
+	folders atomic.Pointer[pathrule.Table[folderSet]] // by the prefix of each HTTP pool; nil without folders
 
 	mu      sync.Mutex
 	configs []*catalog.Entry // -origin entries in order, then sources, then discovered origins

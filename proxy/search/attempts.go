@@ -90,6 +90,9 @@ func (a *Attempts) Reserve(n int) {
 // searches nor records that, since every origin would do the same.
 func (a *Attempts) DoubtLack(doubts bool) { a.doubts.Store(doubts) }
 
+// DoubtsLack returns what DoubtLack has set.
+func (a *Attempts) DoubtsLack() bool { return a != nil && a.doubts.Load() }
+
 // spare returns how many origins Run may ask.
 func (a *Attempts) spare() int {
 	if a == nil {

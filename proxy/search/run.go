@@ -80,7 +80,7 @@ const (
 // returns the result of that origin, or else the most telling one. s may be nil.
 func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T]) Result[T] {
 	attempts := AttemptsOf(ctx)
-	isDoubted := first.Verdict == Lacks && attempts != nil && attempts.doubts.Load()
+	isDoubted := first.Verdict == Lacks && attempts.DoubtsLack()
 	if s == nil || isDoubted && !s.Location.isElsewhere(first.Origin) {
 		return first
 	}

@@ -46,6 +46,15 @@ func (t Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
+// Has reports whether dir has a readable file at a URL path, or a directory with an index page.
+func Has(dir, urlPath string) bool {
+	file, _, _, err := handler{dir: dir}.find(urlPath)
+	if err == nil {
+		file.Close() //nolint:errcheck // it is not read
+	}
+	return err == nil
+}
+
 type handler struct {
 	proxy.Handler // for RTSP
 	dir           string
@@ -67,16 +76,9 @@ func (h handler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (h handler) serveRead(w http.ResponseWriter, r *http.Request) {
-	name, isIndex := path.Clean("/"+r.URL.Path), strings.HasSuffix(r.URL.Path, "/")
-	if isIndex {
-		name = path.Join(name, indexName)
-	}
+	name := nameOf(r.URL.Path)
 	allowPlayers(w.Header(), name)
-	file, info, err := h.open(name)
-	lacksSlash := !isIndex && errors.Is(err, errDirectory)
-	if lacksSlash {
-		file, info, err = h.open(path.Join(name, indexName))
-	}
+	file, info, lacksSlash, err := h.find(r.URL.Path)
 	if err != nil {
 		status := statusOf(err)
 		http.Error(w, http.StatusText(status), status)
@@ -96,6 +98,24 @@ func (h handler) serveRead(w http.ResponseWriter, r *http.Request) {
 const indexName = "index.html"
 
 var errDirectory = errors.New("is a directory")
+
+// nameOf returns the clean, rooted name of the file at a URL path.
+func nameOf(urlPath string) string {
+	if strings.HasSuffix(urlPath, "/") {
+		urlPath += indexName
+	}
+	return path.Clean("/" + urlPath)
+}
+
+// find opens the file at a URL path. If that names a directory but lacks the slash, it opens the index page.
+func (h handler) find(urlPath string) (file *os.File, info fs.FileInfo, lacksSlash bool, err error) {
+	file, info, err = h.open(nameOf(urlPath))
+	lacksSlash = !strings.HasSuffix(urlPath, "/") && errors.Is(err, errDirectory)
+	if lacksSlash {
+		file, info, err = h.open(nameOf(urlPath + "/"))
+	}
+	return file, info, lacksSlash, err
+}
 
 // open opens the regular file at a clean, rooted path.
 func (h handler) open(name string) (*os.File, fs.FileInfo, error) {
