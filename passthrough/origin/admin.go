@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
@@ -22,8 +23,8 @@ var _ proxy.AdminProvider = (*Balancer)(nil)
 //	PUT /drain/NAME     stops new sessions and hands over live ones; returns {"origins": N}
 //	DELETE /drain/NAME  puts the origin back in rotation, with slow start
 //
-// NAME is a name from the list. A hostname selects all of its addresses. A drain applies only to this node and lasts
-// until it restarts.
+// NAME is a name from the list. A hostname selects all of its addresses, also later ones. A drain applies only to this
+// node and lasts until it restarts.
 func (b *Balancer) Admin() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /{$}", adminHelp)
@@ -82,8 +83,26 @@ func (t *originTable) drain(name string, on bool, now time.Time) (n int) {
 			o.health.Recovered = now
 		}
 		o.agent.adminDrain = on
+		if !on {
+			maps.DeleteFunc(t.pendingDrains, func(at string, _ bool) bool { return strings.HasPrefix(at, name+"@") })
+		}
+		if !on || name == o.Entry.Name {
+			for _, address := range t.origins[o.Entry] {
+				address.isNameDrained = on
+			}
+		}
 	}
 	return n
+}
+
+// inheritDrain gives a hostname's addresses the state of its local drain. originTable.mu must be held.
+func inheritDrain(before, now []*origin) {
+	on := slices.ContainsFunc(before, func(o *origin) bool { return o.isNameDrained && o.agent.adminDrain })
+	for _, o := range now {
+		if o.isNameDrained != on {
+			o.isNameDrained, o.agent.adminDrain = on, on
+		}
+	}
 }
 
 // Drains returns the names of the origins that an operator has drained.
@@ -93,6 +112,9 @@ func (b *Balancer) Drains() (names []string) {
 	for _, o := range b.table.allLocked() {
 		if o.agent.adminDrain {
 			names = append(names, o.name)
+		}
+		if o.isNameDrained && !slices.Contains(names, o.Entry.Name) {
+			names = append(names, o.Entry.Name)
 		}
 	}
 	return slices.AppendSeq(names, maps.Keys(b.table.pendingDrains))

@@ -44,21 +44,22 @@ type originState struct {
 	places *capacity.Client
 	misses *rate.Limiter // requests for unknown names that it has lacked
 
-	health       health.Health
-	agent        reportedOriginState
-	login        sourceLoginResult
-	links        map[*originConn]*drainHandoverSchedule
-	endless      map[string]int // the open HTTP responses that are streams, by path
-	isLeaving    bool           // it is an edge of another tier that drains or shuts down
-	refusesUntil time.Time      // it has answered that it is full, and is avoided until then
-	since        time.Time      // time of the last change of health state
-	logged       string         // health state that was last logged
-	sessions     int
-	publishers   int           // those of the sessions that forward an encoder
-	reserved     int           // sessions that selected this origin but have not started
-	reservedAt   time.Time     // time of the last reservation
-	connectTime  time.Duration // the shortest so far; 0 before the first
-	isSlow       bool          // it counts in uplink.Scheduler.AddDistant
+	health        health.Health
+	agent         reportedOriginState
+	login         sourceLoginResult
+	links         map[*originConn]*drainHandoverSchedule
+	endless       map[string]int // the open HTTP responses that are streams, by path
+	isNameDrained bool           // its local drain is that of the hostname, and so passes to later addresses
+	isLeaving     bool           // it is an edge of another tier that drains or shuts down
+	refusesUntil  time.Time      // it has answered that it is full, and is avoided until then
+	since         time.Time      // time of the last change of health state
+	logged        string         // health state that was last logged
+	sessions      int
+	publishers    int           // those of the sessions that forward an encoder
+	reserved      int           // sessions that selected this origin but have not started
+	reservedAt    time.Time     // time of the last reservation
+	connectTime   time.Duration // the shortest so far; 0 before the first
+	isSlow        bool          // it counts in uplink.Scheduler.AddDistant
 
 	queue          []*queuedRequest
 	congestedUntil time.Time // see congestionTTL

@@ -308,3 +308,30 @@ func TestFamilyWithoutARouteIsLeftOut(t *testing.T) {
 	f("10.0.0.1 2001:db8::1", "[10.0.0.1 ::ffff:10.0.0.2 2001:db8::1]")
 	f("", "[10.0.0.1 ::ffff:10.0.0.2 2001:db8::1]")
 }
+
+func TestDrainOfNameCoversLaterAddresses(t *testing.T) {
+	withFakeDNS(t, func(t *testing.T, b *Balancer, dns *fakeResolver, _ *fakeNetwork) {
+		f := func(want string, addrs ...string) {
+			t.Helper()
+			dns.set("pod", addrs...)
+			time.Sleep(time.Minute)
+			if s := status(b); s[0].Word+","+s[1].Word != want {
+				t.Errorf("%v are %q and %q, want %q", addrs, s[0].Word, s[1].Word, want)
+			}
+		}
+		b.table.drain("pod:80", true, time.Now())
+		f("draining,draining", "10.0.0.2", "10.0.0.3")
+
+		drains := b.Drains()
+		b = balancer(t, "-origin.check=0", "-origin", "http://pod") // an upgrade
+		b.monitor.lookup = dns.lookup
+		b.RestoreDrains(drains)
+		proxytest.Background(t, b.Run)
+		f("draining,draining", "10.0.0.4", "10.0.0.5")
+
+		b.table.drain("pod:80", false, time.Now())
+		f(",", "10.0.0.2", "10.0.0.5")
+		b.table.drain("pod:80@10.0.0.2", true, time.Now())
+		f("draining,", "10.0.0.2", "10.0.0.6")
+	}, "-origin", "http://pod")
+}

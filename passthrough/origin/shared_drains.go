@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A shared drain holds at every edge. Unlike a local one, it belongs to a name, and so also applies to an origin that a
-// reload, DNS or an agent adds later.
+// A shared drain holds at every edge. Unlike a local one, it also applies to an origin that a reload or an agent adds
+// later.
 
 // SharedDrains returns the set of names with a shared drain.
 func (b *Balancer) SharedDrains() map[string]bool {

@@ -126,6 +126,7 @@ func (t *originTable) replace(s *catalog.Entry, origins []*origin) {
 	if _, ok := t.origins[s]; !ok {
 		return // removed while its hostname was being resolved
 	}
+	inheritDrain(t.origins[s], origins)
 	t.origins[s], t.byName = origins, nil
 	t.applySharedDrains(origins)
 	for _, p := range t.pools {
