@@ -37,10 +37,11 @@ func (rr *retryableRequest) failOver(yield func(search.Round) bool) {
 	if rr.late != nil && !yield(roundAt(rr.origins[0].name, 0)) {
 		return
 	}
-	for _, o := range rr.origins[1:] {
-		if rr.search.Location.At(o.name, time.Now()) == search.Absent {
-			continue
-		}
+	isAbsent := func(o *origin) bool { return rr.search.Location.At(o.name, time.Now()) == search.Absent }
+	for left := slices.DeleteFunc(slices.Clone(rr.origins[1:]), isAbsent); len(left) > 0; {
+		next := max(0, slices.IndexFunc(left, func(o *origin) bool { return !rr.isNameHung(o) }))
+		o := left[next]
+		left = slices.Delete(left, next, next+1)
 		for rr.mayFailOver() && len(rr.awaited()) > 0 && !rr.pool.budget.spend() {
 			if !yield(search.Round{Timeout: pollInterval}) {
 				return
@@ -50,6 +51,20 @@ func (rr *retryableRequest) failOver(yield func(search.Round) bool) {
 			return
 		}
 	}
+}
+
+// isNameHung reports whether two addresses of the hostname of o are silent or have timed out. Its other addresses are
+// then asked last, since they may all lead to one service.
+func (rr *retryableRequest) isNameHung(o *origin) bool {
+	rr.mu.Lock()
+	defer rr.mu.Unlock()
+	hung := 0
+	for _, a := range rr.attempts {
+		if a.o.Entry == o.Entry && (rr.race.IsPending(a.o.name) || slices.Contains(rr.timedOut, a.o)) {
+			hung++
+		}
+	}
+	return hung >= 2
 }
 
 // mayFailOver reports whether no origin has responded, and the errors so far allow another attempt.
@@ -67,7 +82,7 @@ func (rr *retryableRequest) awaited() []*origin {
 	var pending []*origin
 	rr.mu.Lock()
 	for _, a := range rr.attempts {
-		if rr.race.IsPending(a.o.name) {
+		if rr.race.IsPending(a.o.name) && a.o.Entry.Name != rr.race.Best().Service {
 			pending = append(pending, a.o)
 		}
 	}

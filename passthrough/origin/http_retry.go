@@ -3,6 +3,7 @@ package origin
 import (
 	"context"
 	"errors"
+	"net"
 	"net/http"
 	"slices"
 	"sync"
@@ -53,6 +54,7 @@ type retryableRequest struct {
 	mu          sync.Mutex
 	attempts    []*attemptRecord
 	errs        []error
+	timedOut    []*origin
 	isLateAsked bool                       // the loop waits for late, or has received it
 	poor        search.Result[httpAttempt] // what the search is to improve on
 }
@@ -147,7 +149,7 @@ func (rr *retryableRequest) ask(ctx context.Context, name string) (a httpAttempt
 		}
 	case a.o.isAtLimit():
 		a.err = errAtLimit
-		rr.addError(a.err)
+		rr.addError(a)
 	default:
 		a = rr.attempt(ctx, a.o, rr.timeoutAt(a.o, poor))
 	}
@@ -178,10 +180,13 @@ func (rr *retryableRequest) begin(o *origin) (record *attemptRecord, poor search
 	return record, rr.poor, false
 }
 
-func (rr *retryableRequest) addError(err error) {
+func (rr *retryableRequest) addError(a httpAttempt) {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
-	rr.errs = append(rr.errs, err)
+	rr.errs = append(rr.errs, a.err)
+	if timeout, ok := errors.AsType[net.Error](a.err); httpclient.IsTimeout(a.err) || ok && timeout.Timeout() {
+		rr.timedOut = append(rr.timedOut, a.o)
+	}
 }
 
 func (rr *retryableRequest) errors() []error {
@@ -204,7 +209,7 @@ func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient
 	}
 	isAbandoned := ctx.Err() != rr.ctx.Err() || errors.Is(a.err, httpclient.ErrHedged)
 	if a.err != nil && !isAbandoned {
-		rr.addError(a.err)
+		rr.addError(a)
 	}
 	return a
 }

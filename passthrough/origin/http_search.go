@@ -127,11 +127,23 @@ func (rr *retryableRequest) answerOf(a httpAttempt) search.Answer {
 	}
 	answer := search.OfHTTP(a.res)
 	answer.IsLogin = a.res.StatusCode == http.StatusUnauthorized && a.o.HasCredentials()
+	if isAboutBucket(a.res) {
+		answer.Service = a.o.service()
+	}
 	isOtherVersion := rr.pool != nil && answer.Verdict != search.Lacks && download.IsOtherVersion(rr.req, a.res)
 	if isOtherVersion || a.isOutdated {
 		answer.Verdict = search.Outdated
 	}
 	return answer
+}
+
+// isAboutBucket reports whether every address of a bucket would respond alike. Another 503 may be that of one node.
+func isAboutBucket(res *http.Response) bool {
+	switch res.StatusCode {
+	case http.StatusForbidden, http.StatusNotFound, http.StatusTooManyRequests:
+		return true
+	}
+	return res.Status == "503 Slow Down"
 }
 
 // bridge returns the response of [consistency.Request.Bridge] if no origin has the playlist, or else nil.

@@ -125,11 +125,19 @@ func (s *searchPool) Candidates() (all []search.Candidate) {
 		// HTTP requests of existing viewers cannot be distinguished from new ones.
 		isDrained := o.agent.isDraining() && p.protocol != httpProtocol
 		if !isDrained && !slices.Contains(s.q.avoid, o.name) {
-			all = append(all, search.Candidate{Name: o.name, Tier: t.tierOf(o, now)})
+			all = append(all, search.Candidate{Name: o.name, Tier: t.tierOf(o, now), Service: o.service()})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b search.Candidate) int { return cmp.Compare(a.Tier, b.Tier) })
 	return all
+}
+
+// service returns the [search.Candidate.Service] of o. Only the addresses of a bucket are known to have the same files.
+func (o *origin) service() string {
+	if o.Bucket == nil {
+		return ""
+	}
+	return o.Entry.Name
 }
 
 // tierOf returns when a search asks o. t.mu must be held.

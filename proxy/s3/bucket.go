@@ -155,6 +155,9 @@ func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*ht
 // takeErrorCode removes the body of an error, and returns its code.
 func takeErrorCode(res *http.Response) string {
 	code := readErrorCode(res.Body)
+	if code == "SlowDown" && res.StatusCode == http.StatusServiceUnavailable {
+		res.Status = "503 Slow Down" // as Amazon S3 sends it, also for HEAD; the balancer reads it
+	}
 	res.Body, res.ContentLength, res.TransferEncoding = http.NoBody, 0, nil
 	res.Header.Set("Content-Length", "0")
 	res.Header.Del("Content-Encoding")

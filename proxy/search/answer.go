@@ -35,6 +35,8 @@ type Answer struct {
 	Err error
 	// IsLogin reports that the origin has rejected the edge's own credentials, which says nothing about the viewer.
 	IsLogin bool
+	// Service is that of the origin's Candidate if the answer holds for all of its addresses, and otherwise empty.
+	Service string
 }
 
 // Status codes that net/http has no name for.

@@ -70,7 +70,7 @@ func (p *progress) rounds(ctx context.Context) iter.Seq[[]Candidate] {
 			return
 		}
 		i := slices.IndexFunc(all, func(c Candidate) bool {
-			return c.Tier == AtLimit && !slices.Contains(p.asked, c.Name) && !slices.Contains(p.known.lacking, c.Name)
+			return c.Tier == AtLimit && !p.isCovered(c, all) && !slices.Contains(p.known.lacking, c.Name)
 		})
 		if i >= 0 {
 			yield(all[i : i+1])
@@ -96,14 +96,25 @@ func (p *progress) yieldOthers(ctx context.Context, yield func([]Candidate) bool
 		}
 	}
 	for left := p.unasked(all); len(left) > 0; left = p.unasked(all) {
-		tier := left[0].Tier
-		round := slices.DeleteFunc(left, func(c Candidate) bool { return c.Tier != tier })
+		round := nextRound(left)
 		if !yield(round[:min(len(round), p.roundSize())]) || !slices.Contains(p.asked, round[0].Name) {
 			return false // the request is settled, or has no attempts left
 		}
 	}
 	p.isComplete = true
 	return true
+}
+
+// nextRound returns the candidates of the first tier, with one address of each service.
+func nextRound(left []Candidate) (round []Candidate) {
+	for _, c := range left {
+		isSameService := func(other Candidate) bool { return other.Service == c.Service }
+		isRepeat := c.Service != "" && slices.ContainsFunc(round, isSameService)
+		if c.Tier == left[0].Tier && !isRepeat {
+			round = append(round, c)
+		}
+	}
+	return round
 }
 
 // roundSize returns how many origins are asked at once. While all have answered and none lacks a segment, the others
@@ -159,8 +170,37 @@ func (p *progress) begin(ctx context.Context) (isJustFound bool) {
 // unasked returns the candidates that are left to ask.
 func (p *progress) unasked(all []Candidate) []Candidate {
 	return slices.DeleteFunc(slices.Clone(all), func(c Candidate) bool {
-		return c.Tier == AtLimit || slices.Contains(p.asked, c.Name)
+		return c.Tier == AtLimit || p.isCovered(c, all)
 	})
+}
+
+// isCovered reports whether c has been asked, or its service has answered or is silent at two addresses.
+func (p *progress) isCovered(c Candidate, all []Candidate) bool {
+	if isAsked := slices.Contains(p.asked, c.Name); isAsked || c.Service == "" {
+		return isAsked
+	}
+	silent := 0
+	for _, other := range all {
+		hasReplied := slices.ContainsFunc(p.replies, func(r reply) bool { return r.origin == other.Name })
+		if other.Service == c.Service && slices.Contains(p.asked, other.Name) && !hasReplied {
+			silent++
+		}
+	}
+	return silent >= 2 || slices.ContainsFunc(p.replies, func(r reply) bool { return r.Service == c.Service })
+}
+
+// shareReplies repeats the answer of a service for its addresses that have not been asked.
+func (p *progress) shareReplies() {
+	for _, r := range p.replies {
+		if r.Service == "" {
+			continue
+		}
+		for _, c := range p.Pool.Candidates() {
+			if c.Service == r.Service && !slices.Contains(p.asked, c.Name) {
+				p.replies = append(p.replies, reply{c.Name, r.Answer})
+			}
+		}
+	}
 }
 
 // likeliest returns an origin that probably has the resource. After a full or broken origin, any other does. After one
@@ -198,6 +238,9 @@ func (p *progress) holder(all []Candidate) (Candidate, bool) {
 // record applies the replies to the index, the budget and the pool.
 func (p *progress) record() {
 	isFound := p.winner != ""
+	if isFound {
+		p.shareReplies()
+	}
 	switch {
 	case p.index == nil, p.isUneventful():
 	case isFound || !p.isDoubtful():

@@ -28,6 +28,8 @@ type Pool interface {
 type Candidate struct {
 	Name string
 	Tier Tier
+	// Service is the same for origins that are addresses of one store, and otherwise empty. They are asked in turn.
+	Service string
 }
 
 // A Tier is a group of origins that are asked at the same time, after all earlier tiers.
