@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -229,6 +230,10 @@ func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *or
 		q := q
 		q.avoid, q.dryRun = []string{o.name}, true
 		candidates, _ := hr.table.candidates(q) // none after an error
+		// If o and a second address of its name do not deliver, all of them may hang.
+		if i := slices.IndexFunc(candidates, func(c *origin) bool { return c.Entry != o.Entry }); i > 1 {
+			candidates[1], candidates[i] = candidates[i], candidates[1]
+		}
 		for _, other := range candidates {
 			if other != o {
 				others = append(others, mirror{hr, other})

@@ -107,3 +107,23 @@ func TestBucketAnswersForItsHungAddress(t *testing.T) {
 		})
 	}
 }
+
+func TestStalledBodyLeavesHungName(t *testing.T) {
+	for hung, want := range map[int32]string{1: "10.0.0.", 8: "10.0.1."} {
+		withServices(t, "weight=1", func(t *testing.T, b *Balancer) {
+			var asked atomic.Int32
+			serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
+				switch n := asked.Add(1); {
+				case n == 1:
+					fmt.Fprint(c, "HTTP/1.1 200 OK\r\nEtag: \"a\"\r\nContent-Length: 12\r\n\r\nfrom ")
+				case n > hung || strings.HasPrefix(addr, "10.0.1."):
+					fmt.Fprint(c, "HTTP/1.1 206 OK\r\nEtag: \"a\"\r\nContent-Range: bytes 5-11/12\r\n"+
+						"Content-Length: 7\r\n\r\n"+addr[:7])
+				}
+			})
+			if _, got := fetchText(t, b, "GET", "/a.mp4"); got != "from "+want || asked.Load() > 3 {
+				t.Errorf("%d addresses hang: %q after %d requests, want it from %s", hung, got, asked.Load(), want)
+			}
+		})
+	}
+}
