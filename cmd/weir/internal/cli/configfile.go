@@ -157,6 +157,9 @@ func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 		if len(v.errs) > 0 {
 			continue
 		}
+		if v.isPlain {
+			v.Text = onOffWord(s.Name, v.Text)
+		}
 		if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
 			err = errors.New(p.Conceal(invalidValue(fs.Lookup(s.Name), v.Text, err).Error()))
 			p.Errors = append(p.Errors, ConfigLineError{v.Line, s.Name, err})

@@ -373,6 +373,9 @@ func (c *yamlEntryConverter) text(key string, n *yaml.Node) string {
 		return ""
 	}
 	v, err := readScalar(n)
+	if v.isPlain {
+		v.Text = onOffWord(key, v.Text)
+	}
 	if err == nil {
 		v.Text, err = c.expander.expand(v.Text)
 	}
