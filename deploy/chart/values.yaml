@@ -8,7 +8,7 @@ image:
 
 replicas: 3 # ignored with autoscaling
 
-# Weir's configuration file. Pods reload a changed origin, source, m3u, log.level or admission flag while they run.
+# Weir's configuration file. Pods apply what weir reload applies while they run, such as origins, rules and limits.
 # Any other change rolls them. The chart itself sets the listeners, admin, cluster.* and drain.*.
 config: {}
 
