@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
+
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -139,4 +141,12 @@ func TestDefaultConnectionLimit(t *testing.T) {
 	f(Options{}, 1<<20, 128<<20, plainConnMemory, [3]int{3140, 3926, 4318})
 	f(Options{}, 1000, 0, tlsConnMemory, [3]int{800, 800, 880})
 	f(Options{Connections: 2000}, 1000, 128<<20, tlsConnMemory, [3]int{2000, 2000, 2000})
+}
+
+func TestRefusalsForCapacityAreCountedFromZero(t *testing.T) {
+	series := make(chan prometheus.Metric, 10)
+	newTestGate(t).refusals.metric.Collect(series)
+	if len(series) != 3 {
+		t.Errorf("%d series before the first refusal, want those of the alert NoPlacesLeft", len(series))
+	}
 }

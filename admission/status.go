@@ -46,6 +46,9 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 	g.refusals.metric = prometheus.NewCounterVec(prometheus.CounterOpts{
 		Name: "weir_admission_refused_total", Help: "Refused viewers, requests and connections. The reason " +
 			"challenged counts requests without credentials."}, []string{"reason"})
+	for _, r := range []proxy.Reason{proxy.Full, proxy.NoBandwidth, proxy.Overloaded} {
+		g.refusals.metric.WithLabelValues(string(r)) // increase() misses the burst with which a series begins
+	}
 	gauge := func(name, help string, f func(*viewerSlotTable) float64) prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 {
 			g.slots.mu.Lock()
