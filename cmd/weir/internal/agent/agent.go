@@ -58,6 +58,9 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 	}
 	log, level := c.NewLogger(in.Stderr)
 	c.WarnIgnored(log)
+	for _, text := range c.Hidden() {
+		log.Warn(text)
+	}
 	a, err := newRunningAgent(c, log, level)
 	if err != nil {
 		return err

@@ -114,6 +114,7 @@ func (s *Server) config(*http.Request) (SettingList, error) {
 type ReloadResult struct {
 	Changed     []string `json:"changed,omitempty"`
 	NeedRestart []string `json:"need_restart,omitempty"`
+	Warnings    []string `json:"warnings,omitempty"`
 }
 
 func (s *Server) reload(r *http.Request) (ReloadResult, error) {

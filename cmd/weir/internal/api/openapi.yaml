@@ -665,8 +665,10 @@ paths:
       description: If it is invalid, nothing changes, and the status is 422 with the causes in `errors`.
       responses:
         "200":
-          description: The names of the settings that have changed, and of those that need a restart
-          content: {application/json: {schema: {type: object, properties: {changed: *texts, need_restart: *texts}}}}
+          description: The names of the settings that have changed, those that need a restart, and hidden values
+          content:
+            application/json:
+              schema: {type: object, properties: {changed: *texts, need_restart: *texts, warnings: *texts}}
         default: *problem
   /cluster:
     get:

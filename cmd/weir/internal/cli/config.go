@@ -144,10 +144,12 @@ func (c *FlagConfig) Source(name string) string {
 // IsFromFile reports whether the configuration file decides a flag's value, if it has the flag.
 func (c *FlagConfig) IsFromFile(name string) bool { return c.overriddenBy(name) == "" }
 
-// overriddenBy returns "command line" or the environment variable that sets a flag, or "" if neither does.
+const commandLine = "command line"
+
+// overriddenBy returns commandLine or the environment variable that sets a flag, or "" if neither does.
 func (c *FlagConfig) overriddenBy(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
-		return "command line"
+		return commandLine
 	}
 	for _, spelling := range slices.Backward(spellings(name)) {
 		if os.Getenv(envName(spelling)) != "" {
@@ -155,4 +157,23 @@ func (c *FlagConfig) overriddenBy(name string) string {
 		}
 	}
 	return ""
+}
+
+// Hidden describes each value of the configuration file that the command line or the environment replaces.
+func (c *FlagConfig) Hidden() (warnings []string) {
+	for _, s := range c.Settings {
+		by, f := c.overriddenBy(s.Name), c.Flags.Lookup(s.Name)
+		if by == "" || f == nil {
+			continue
+		}
+		if first := s.Values[0]; len(s.Values) == 1 && (first.isNull || first.Text == f.Value.String()) {
+			continue
+		}
+		if by == commandLine {
+			by = "the " + by
+		}
+		warnings = append(warnings, fmt.Sprintf("%s, line %d: %s has no effect, because %s sets it",
+			c.Flags.Lookup("config").Value, s.Values[0].Line, preferredName(s.Name), by))
+	}
+	return warnings
 }

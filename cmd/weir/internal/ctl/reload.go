@@ -24,8 +24,8 @@ func ReloadCommand(ctx context.Context, in cli.CommandInvocation) error {
 	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
 	var result struct {
-		Changed, Mistakes []string
-		NeedRestart       []string `json:"need_restart"`
+		Changed, Mistakes, Warnings []string
+		NeedRestart                 []string `json:"need_restart"`
 	}
 	err := b.do(ctx, adminRequest{
 		method: http.MethodPost, path: "config/reload", notFound: "this is not an edge: is -admin right?",
@@ -50,6 +50,9 @@ func ReloadCommand(ctx context.Context, in cli.CommandInvocation) error {
 	if len(result.NeedRestart) > 0 {
 		fmt.Fprintln(in.Stdout, "waiting for weir upgrade or a restart:",
 			join(cli.PreferredNames(result.NeedRestart), ", "))
+	}
+	if len(result.Warnings) > 0 {
+		fmt.Fprintln(in.Stderr, "warning:", join(result.Warnings, "\nwarning: "))
 	}
 	return nil
 }

@@ -91,6 +91,7 @@ type reloadResult struct {
 	Changed  []string `json:"changed"`
 	Restart  []string `json:"need_restart"`       // changed, but not yet in effect
 	Mistakes []string `json:"mistakes,omitempty"` // if there are any, nothing was applied
+	Warnings []string `json:"warnings,omitempty"` // values of the file that have no effect
 }
 
 // errInvalidConfig is returned by a reload that applied nothing.
@@ -149,6 +150,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 			zap.Strings("flags", cli.PreferredNames(done.Restart)))
 	}
 	next.logWarnings(r.log)
+	done.Warnings = next.Hidden()
 	return done, nil
 }
 

@@ -64,7 +64,7 @@ func optionValues(name string, entries []string) (values []string) {
 
 // warnings describes the parts of the configuration that are valid, but probably not what was meant.
 func (c *Config) warnings() []string {
-	all := append(c.wildcardWarnings(), c.rules.Warnings()...)
+	all := slices.Concat(c.Hidden(), c.wildcardWarnings(), c.rules.Warnings())
 	for _, line := range optionValues("header", slices.Concat(c.Origins.Origins, c.Origins.Sources)) {
 		if text := httprule.HeaderWarning(line); text != "" {
 			all = append(all, "-origin or -source: the header "+text)

@@ -35,9 +35,10 @@ export function edgeView() {
   let settings; // fetched only once, since they may list thousands of sources
   let aliases = new Map();
 
-  function describeReload({changed = [], need_restart: pending}) {
+  function describeReload({changed = [], need_restart: pending, warnings = []}) {
     const list = names => names.map(name => aliases.get(name) ?? name).join(', ');
-    return `Reloaded. Changed: ${list(changed) || 'nothing'}.` + (pending ? ` Needs a restart: ${list(pending)}.` : '');
+    return `Reloaded. Changed: ${list(changed) || 'nothing'}.` + (pending ? ` Needs a restart: ${list(pending)}.` : '') +
+      warnings.map(text => ` ${text}.`).join('');
   }
 
   function reload() {
