@@ -35,12 +35,15 @@ Ports    -admin 127.0.0.1:9090      dashboard, admin API and metrics
          -webrtc :8189              off by default
 Access   -admission.keys FILE       keys for signed URLs and publishing keys
          -admission.users FILE      user names and passwords
+         -admission.max-viewers N   refuse further viewers
 Cache    -cache.dir DIR             a disk cache, with -cache.disk SIZE
          -cache.memory 512MiB       size of the memory cache
 Cluster  -cluster.join HOST         another edge
          -cluster.key-file FILE     the cluster's shared secret
          -cluster.listen :7946      gossip address
 Config   -config FILE               flags in YAML; or set WEIR_SOURCE etc.
+         -mode cache                default: splitter,cache,passthrough
+Health   /.well-known/weir/readyz   for load balancers, on the HTTP port
 `
 
 // overview returns the output of weir -h.

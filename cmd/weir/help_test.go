@@ -74,7 +74,7 @@ func TestOptionsWrapAt80Columns(t *testing.T) {
 	}
 }
 
-// No alias shadows another flag, and the sample configuration uses only released names as keys.
+// No alias shadows another flag, and the sample configuration uses only current names as keys.
 func TestAliasesAreUnambiguous(t *testing.T) {
 	for _, fs := range []*flag.FlagSet{edge.NewConfig("weir").Flags, agent.NewConfig().Flags} {
 		fs.VisitAll(func(f *flag.Flag) {
@@ -85,8 +85,8 @@ func TestAliasesAreUnambiguous(t *testing.T) {
 	}
 	fs := edge.NewConfig("weir").Flags
 	for _, m := range regexp.MustCompile(`(?m)^#([a-z]\S*):`).FindAllStringSubmatch(edge.CommentedConfig(fs), -1) {
-		if fs.Lookup(m[1]) == nil {
-			t.Errorf("the sample configuration has the key %s, which releases do not know", m[1])
+		if cli.Lookup(fs, m[1]) == nil || cli.Alias(m[1]) != "" {
+			t.Errorf("the sample configuration has the key %s, which is unknown or outdated", m[1])
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/agent"
+	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy/proxytest"
 )
@@ -54,7 +56,8 @@ func TestConfigHasTheDefaults(t *testing.T) {
 	}
 	c := read(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
 	c.Flags.VisitAll(func(f *flag.Flag) {
-		if !strings.Contains(text, "\n#"+f.Name+": ") && f.Name != "config" && f.Name != "version" {
+		name := cmp.Or(cli.Alias(f.Name), f.Name)
+		if !strings.Contains(text, "\n#"+name+": ") && f.Name != "config" && f.Name != "version" {
 			t.Errorf("the sample configuration lacks %s", f.Name)
 		}
 		if got := f.Value.String(); got != f.DefValue && f.Name != "origin" && f.Name != "config" {

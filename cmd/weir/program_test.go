@@ -272,3 +272,21 @@ func checkWebRTC(t *testing.T, p program) {
 	connect("whep")
 	proxytest.WaitFor(t, "video and audio", func() bool { return video.Load() > 10 && audio.Load() > 10 })
 }
+
+func TestStartupLog(t *testing.T) {
+	t.Parallel()
+	f := func(flags, dashboard string) {
+		t.Helper()
+		args := strings.Fields("-mode cache -rtsp= -http 127.0.0.1:0 -origin.optional " + flags)
+		p := proxytest.Start(t, exec.Command("weir", args...))
+		defer p.Kill()
+		proxytest.WaitFor(t, "the edge starts", func() bool { return strings.Contains(p.Output(), `"started"`) })
+		hasWarned := strings.Contains(p.Output(), "set -admin.token")
+		if !strings.Contains(p.Output(), `"modes":"cache","dashboard":"`+dashboard) || hasWarned != (dashboard == "off") {
+			t.Errorf("%s: %s", flags, p.Output())
+		}
+	}
+	f("-admin 127.0.0.1:0", "http://127.0.0.1:")
+	f("-admin :0 -admin.token 0123456789abcdef", "http://localhost:")
+	f("-admin :0", "off")
+}

@@ -10,6 +10,8 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -339,6 +341,10 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
 	n.log.Info("starting weir", n.startFields...)
+	if n.dashboardURL() == "" {
+		n.log.Warn("the dashboard and commands such as weir drain are off, because -admin is not a loopback " +
+			"address; set -admin.token, or leave -admin alone and check /.well-known/weir/readyz on the HTTP port")
+	}
 	if err := n.loadState(ctx); err != nil {
 		return err
 	}
@@ -447,6 +453,8 @@ func (n *Node) name() string {
 // describe returns log fields for the version, every listener that is enabled, and the place of the state.
 func (n *Node) describe(c *Config) []zap.Field {
 	fields := []zap.Field{zap.String("version", c.Version), zap.Stringer("admin", n.Admin.Addr())}
+	fields = append(fields, zap.String("modes", strings.Join(c.modeChain(), ",")),
+		zap.String("dashboard", cmp.Or(n.dashboardURL(), "off")))
 	for _, l := range n.allListeners(c) {
 		if l.addr != nil {
 			fields = append(fields, zap.Stringer(l.proto, l.addr))
@@ -461,6 +469,18 @@ func (n *Node) describe(c *Config) []zap.Field {
 		fields = append(fields, zap.String("gossip", c.cluster.Listen))
 	}
 	return append(fields, zap.String("state", cmp.Or(n.store.Path(), "not kept")))
+}
+
+// dashboardURL returns where this machine reaches the dashboard, or "" if the admin API serves only health checks.
+func (n *Node) dashboardURL() string {
+	addr, ok := n.Admin.Addr().(*net.TCPAddr)
+	switch {
+	case !ok, n.adminToken == "" && !addr.IP.IsLoopback():
+		return ""
+	case addr.IP.IsUnspecified():
+		return "http://localhost:" + strconv.Itoa(addr.Port) + "/"
+	}
+	return "http://" + addr.String() + "/"
 }
 
 // A listenerAddr is the address of one of the edge's listeners for viewers.
