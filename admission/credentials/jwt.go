@@ -130,13 +130,13 @@ func (j *jwtVerifier) run(ctx context.Context) {
 	j.remote.run(ctx)
 }
 
-// ready returns an error if no keys have been fetched yet, or proxy.DegradedError if the key file cannot be reloaded.
+// ready returns an error if no keys have been fetched yet, or proxy.DegradedError if they cannot be reloaded.
 func (j *jwtVerifier) ready() error {
 	switch {
 	case j == nil:
 		return nil
-	case j.keys() == nil:
-		return j.remote.lastError()
+	case j.remote != nil:
+		return j.remote.ready()
 	}
 	return j.file.Ready()
 }

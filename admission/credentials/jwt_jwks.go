@@ -46,10 +46,11 @@ type jwksFetcher struct {
 	wake  chan struct{} // requests an early fetch; capacity 1
 	ended chan struct{} // closed when run returns
 
-	mu    sync.Mutex
-	began time.Time     // of the latest fetch
-	done  chan struct{} // closed when the pending or running fetch ends; nil if there is none
-	err   error         // of the latest fetch
+	mu     sync.Mutex
+	began  time.Time     // of the latest fetch
+	done   chan struct{} // closed when the pending or running fetch ends; nil if there is none
+	err    error         // of the latest fetch
+	isDown bool          // a fetch and its retry have failed
 
 	text []byte // body of the last successful fetch; used only by run
 }
@@ -81,14 +82,20 @@ func (f *jwksFetcher) get() jwtKeys {
 	return nil
 }
 
-// lastError returns the reason why no keys are available.
-func (f *jwksFetcher) lastError() error {
+// ready returns why there are no keys, or proxy.DegradedError while the last good keys cannot be refreshed.
+func (f *jwksFetcher) ready() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.err != nil {
+	switch hasKeys := f.get() != nil; {
+	case !hasKeys && f.err == nil:
+		return errJWTNoKeys
+	case !hasKeys:
 		return fmt.Errorf("fetch JWKS from %s: %w", proxy.Redact(f.url), f.err)
+	case f.isDown:
+		return proxy.DegradedError(fmt.Sprintf("cannot fetch the JWKS from %s, so tokens with new keys are refused: %v",
+			proxy.Redact(f.url), f.err))
 	}
-	return errJWTNoKeys
+	return nil
 }
 
 // run fetches the keys periodically until ctx is done. It returns immediately if f is nil.
@@ -137,6 +144,7 @@ func (f *jwksFetcher) end(ctx context.Context, err error) {
 	f.mu.Lock()
 	before := f.err
 	f.err = err
+	f.isDown = err != nil && before != nil
 	close(f.done)
 	f.done = nil
 	f.mu.Unlock()

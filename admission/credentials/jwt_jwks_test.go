@@ -111,9 +111,28 @@ func TestJWKSKeepsLastGoodKeys(t *testing.T) {
 			}
 			_, err := j.verify(token, jwtNow)
 			wantReason(t, "down", err, "")
+			proxytest.WantDegraded(t, "down", j.ready(), "JWKS", "id.example")
+			if strings.Contains(j.ready().Error(), "hush") {
+				t.Errorf("ready() has a secret: %v", j.ready())
+			}
 		}
+		s.set(threeKeys(t))
+		time.Sleep(jwksRetryMax)
+		synctest.Wait()
 		if err := j.ready(); err != nil {
 			t.Errorf("ready() = %v", err)
+		}
+	})
+}
+
+func TestOneFailedJWKSFetchIsNoProblem(t *testing.T) {
+	var s keyServer
+	s.set(threeKeys(t))
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
+		s.text.Store(nil)
+		time.Sleep(jwksInterval + jwksRetryMin/2)
+		if err := j.ready(); err != nil || s.requests.Load() != 2 {
+			t.Errorf("ready() = %v after %d requests", err, s.requests.Load())
 		}
 	})
 }
