@@ -15,6 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/declaration"
+	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 )
 
@@ -24,7 +25,7 @@ const (
 )
 
 var (
-	errKicked   = errors.New("viewer was disconnected by an operator")
+	errKicked   = outcome.AdmissionError("viewer was disconnected by an operator")
 	errDraining = alert.Drain.Wrap(errors.New("draining, set through the admin API"))
 )
 

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"errors"
 	"net/netip"
 	"sync"
 	"sync/atomic"
@@ -12,6 +11,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 const (
@@ -57,7 +57,7 @@ func newBanTable(limit int, exempt *limitExemptAddrs, log *zap.Logger) *banTable
 	}
 	b := &banTable{limit: float64(limit), exempt: exempt, log: log}
 	b.remote.Store(&remoteBans{})
-	msg := errors.New("address is banned")
+	msg := outcome.AdmissionError("address is banned")
 	for i := range b.refusals {
 		b.refusals[i] = proxy.Refusal{Reason: proxy.Banned, RetryAfter: time.Duration(i+1) * retryAfterStep, Err: msg}
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/gaissmai/bart"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
 const (
@@ -63,7 +64,8 @@ func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 
 func newManualBan(d time.Duration, now time.Time) *manualBan {
 	return &manualBan{now.Add(d), &proxy.Refusal{
-		Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration), Err: errors.New("address was banned by an operator"),
+		Reason: proxy.Banned, RetryAfter: min(d, maxBanDuration),
+		Err: outcome.AdmissionError("address was banned by an operator"),
 	}}
 }
 

@@ -1,16 +1,16 @@
 package admission
 
 import (
-	"errors"
 	"math/rand/v2"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 )
 
-// refuse returns a refusal whose cause is msg. The cause is logged, so it must not contain credentials.
+// refuse returns a refusal whose cause is msg. Logs and weir tail show it, so it must be a fixed text.
 func refuse(reason proxy.Reason, msg string) *proxy.Refusal {
-	return &proxy.Refusal{Reason: reason, Err: errors.New(msg)}
+	return &proxy.Refusal{Reason: reason, Err: outcome.AdmissionError(msg)}
 }
 
 // refuseWithRetry returns a refusal with a random Retry-After between low and high, so that refused clients do not

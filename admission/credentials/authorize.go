@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
-	"errors"
 	"net/http"
 	"net/netip"
 	"path"
@@ -15,6 +14,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/playlist"
 )
 
@@ -341,7 +341,7 @@ func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 	return []string{`Bearer realm="` + c.realm + `"`} // RFC 6750 §3 requires at least one parameter
 }
 
-// refuse returns a refusal whose cause is msg. The cause is logged, so it must not contain credentials.
+// refuse returns a refusal whose cause is msg. Logs and weir tail show it, so it must be a fixed text.
 func refuse(reason proxy.Reason, msg string) *proxy.Refusal {
-	return &proxy.Refusal{Reason: reason, Err: errors.New(msg)}
+	return &proxy.Refusal{Reason: reason, Err: outcome.AdmissionError(msg)}
 }

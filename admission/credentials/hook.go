@@ -197,7 +197,7 @@ func (h *authHook) queryCached(ctx context.Context, q hookRequest) (*Grant, erro
 
 func (h *authHook) queryShared(ctx context.Context, sum [sha256.Size]byte, q hookRequest) (*Grant, error) {
 	results := h.flight.DoChan(string(sum[:]), func() (a any, _ error) {
-		defer proxy.Recover(h.log, proxy.ScopeAuth, func(err error) { a = h.fallback(&q, false, err.Error()) })
+		defer proxy.Recover(h.log, proxy.ScopeAuth, func(error) { a = h.fallback(&q, false, "auth hook client panic") })
 		return h.fetch(sum, &q), nil
 	})
 	select {

@@ -71,8 +71,8 @@ func (p *passwordVerifier) verifyShared(
 	ctx context.Context, id [sha256.Size]byte, l basicLogin, hash passwordHash,
 ) (bool, error) {
 	done := p.flight.DoChan(string(id[:]), func() (result any, err error) {
-		defer proxy.Recover(p.limiter.log, proxy.ScopeAuth, func(e error) {
-			result, err = false, refuseUnavailable(e.Error())
+		defer proxy.Recover(p.limiter.log, proxy.ScopeAuth, func(error) {
+			result, err = false, refuseUnavailable("password check panic")
 		})
 		if correct, ok := p.cache.get(id, time.Now()); ok {
 			return correct, nil // another check finished after the caller's cache lookup

@@ -53,6 +53,13 @@ type GuessError string
 // Error returns the cause of the refusal.
 func (e GuessError) Error() string { return string(e) }
 
+// An AdmissionError is the cause of a refusal by admission control. Records show it to the operator, so it must be a
+// fixed text, which quotes nothing of the request.
+type AdmissionError string
+
+// Error returns the cause of the refusal.
+func (e AdmissionError) Error() string { return string(e) }
+
 // A Record describes a request or a session.
 type Record struct {
 	Start    time.Time
@@ -164,24 +171,31 @@ func isOriginFailure(a search.Answer) bool {
 	return isUnable || a.IsLogin || a.Status >= http.StatusInternalServerError
 }
 
-// detail returns which limit is reached, or else what the viewer was shown. The causes of other refusals may quote a
-// URL.
+// detail returns what the viewer was shown, which limit is reached, or why admission control has refused. The causes of
+// other refusals may quote a URL.
 func (r *Record) detail() string {
 	switch {
 	case r.Refusal == nil:
 		return ""
-	case r.isAtLimit() && r.Refusal.Detail == "" && r.Refusal.Err != nil:
+	case r.Refusal.Detail != "":
+		return clip(r.Refusal.Detail, maxText)
+	case r.isAtLimit() && r.Refusal.Err != nil:
 		return clip(r.Refusal.Err.Error(), maxText)
 	}
-	return clip(r.Refusal.Detail, maxText)
+	cause, _ := errors.AsType[AdmissionError](r.Refusal)
+	return string(cause)
 }
 
+var statusClasses = [...]string{"none", "1xx", "2xx", "3xx", "4xx", "5xx"}
+
 // statusClass returns the metric label of a status, such as 5xx.
-func statusClass(status int) string {
+func statusClass(status int) string { return statusClasses[classIndex(status)] }
+
+func classIndex(status int) int {
 	if status < 100 || status > 599 {
-		return "none"
+		return 0
 	}
-	return [...]string{"1xx", "2xx", "3xx", "4xx", "5xx"}[status/100-1]
+	return status / 100
 }
 
 // A CacheResult says how the cache has handled a request.

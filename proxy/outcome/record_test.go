@@ -61,6 +61,8 @@ func TestResults(t *testing.T) {
 	wantInLine(t, refusal("/a", 1, proxy.Unauthorized, secret), `"rejected","reason":"unauthorized"`)
 	wantInLine(t, refusal("/a", 1, proxy.Full, errors.New("a flag")), `"limited","reason":"full","detail":"a flag"`)
 	wantInLine(t, refusal("/a", 1, proxy.Full, GuessError("a scan")), `"rejected","reason":"full","detail":"a scan"`)
+	wrapped := errors.Join(secret, AdmissionError("expired"))
+	wantInLine(t, refusal("/a", 1, proxy.Forbidden, wrapped), `"reason":"forbidden","detail":"expired"`)
 
 	heldBack := refusal("/a", 1, proxy.OriginDown, nil)
 	heldBack.SetResponse(200, nil)
