@@ -19,11 +19,12 @@ import (
 	"weir/proxy/event"
 )
 
-// An Alert is something that is wrong now. It concerns a stream, an origin, or else the edge.
+// An Alert is something that is wrong now. It concerns a stream, an origin, another edge, or else this edge.
 type Alert struct {
 	Path    string    `json:"path,omitempty"`
 	Query   string    `json:"query,omitempty"`
 	Origin  string    `json:"origin,omitempty"`
+	Edge    string    `json:"edge,omitempty"`
 	Push    string    `json:"push,omitempty"` // the ID of a push of the stream
 	Message string    `json:"message"`
 	Error   string    `json:"error,omitempty"` // the last error of a failed stream or reload

@@ -19,17 +19,21 @@ func (c *Cluster) Alerts() []alert.Alert { return crashAlerts(c.Nodes(), time.No
 
 func crashAlerts(nodes []Node, now time.Time) (all []alert.Alert) {
 	for _, n := range nodes {
-		hasCrashed := n.Role == Edge && n.State == Left && !n.Bye
-		if age := now.Sub(n.Since); !hasCrashed || age < crashAlertDelay || age > crashAlertTTL {
+		if n.Role != Edge || !n.isLost(now) || now.Sub(n.Since) > crashAlertTTL {
 			continue
 		}
 		isReplaced := slices.ContainsFunc(nodes, func(o Node) bool { return o.Name == n.Name && o.State != Left })
 		if !isReplaced {
 			all = append(all, alert.Alert{
-				Kind: alert.EdgeLost, Subject: n.Name,
+				Kind: alert.EdgeLost, Subject: n.Name, Edge: n.Name,
 				Message: "edge " + n.Name + " has crashed or is unreachable", Since: n.Since,
 			})
 		}
 	}
 	return all
+}
+
+// isLost reports whether the node has disappeared without leaving the cluster.
+func (n *Node) isLost(now time.Time) bool {
+	return n.State == Left && !n.Bye && now.Sub(n.Since) >= crashAlertDelay
 }

@@ -15,7 +15,7 @@ func TestOnlyCrashedEdgesHaveAlerts(t *testing.T) {
 		edge("lost", Left, time.Minute), edge("bye", Left, time.Minute), edge("recent", Left, time.Second),
 		edge("old", Left, 2*time.Hour), edge("back", Left, time.Minute), edge("back", Alive, time.Minute),
 	}, now)
-	if len(all) != 1 || !strings.HasPrefix(all[0].Message, "edge lost ") {
+	if len(all) != 1 || all[0].Edge != "lost" || !strings.HasPrefix(all[0].Message, "edge lost ") {
 		t.Errorf("got %+v", all)
 	}
 }

@@ -58,6 +58,7 @@ type nodeStatus struct {
 	Name     string    `json:"name"`
 	Role     Role      `json:"role"`
 	State    State     `json:"state"`
+	Lost     bool      `json:"lost,omitempty"`
 	Since    time.Time `json:"since"`
 	Started  time.Time `json:"started"` // by the node's own clock
 	Address  string    `json:"address"`
@@ -100,8 +101,8 @@ func (c *Cluster) Status() any {
 func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
 	s := nodeStatus{
 		Name: n.Name, Role: n.Role, State: n.State, Since: n.Since, Started: time.UnixMilli(int64(n.Epoch)),
-		Address: n.Gossip.String(),
-		Modes:   n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, TLS: n.has(featureTLS),
+		Address: n.Gossip.String(), Lost: n.isLost(now),
+		Modes: n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, TLS: n.has(featureTLS),
 	}
 	for _, v := range n.Services {
 		addr, _ := n.Addr(v.Proto)

@@ -25,6 +25,7 @@ type ClusterNode struct {
 	Name     string        `json:"name"`
 	Role     string        `json:"role"`
 	State    string        `json:"state"`
+	Lost     bool          `json:"lost,omitempty"` // it has left without notice
 	Since    time.Time     `json:"since"`
 	Started  time.Time     `json:"started"`
 	Address  string        `json:"address"`

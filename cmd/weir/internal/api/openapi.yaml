@@ -1310,6 +1310,7 @@ components:
         path: *text
         query: *text
         origin: *text
+        edge: {type: string, description: Another edge that the alert is about.}
         push: *text
         message: *text
         error: *text
@@ -1335,6 +1336,7 @@ components:
               name: *text
               role: {type: string, example: edge}
               state: {type: string, example: alive}
+              lost: {type: boolean, description: "Its state is `left`, because it has crashed or is unreachable."}
               since: *time
               started: *time
               address: {type: string, description: For gossip.}

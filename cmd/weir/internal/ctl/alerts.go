@@ -44,5 +44,5 @@ func alertRow(a api.Alert) []string {
 	if a.Streams > 0 {
 		problem = cli.Plural(a.Streams, "stream") + ": " + problem
 	}
-	return []string{cmp.Or(a.Server, a.Path, a.Origin, "this edge"), age, problem}
+	return []string{cmp.Or(a.Server, a.Path, a.Origin, a.Edge, "this edge"), age, problem}
 }

@@ -6,7 +6,9 @@ import {badge, el, formatBitrate, formatBytes, naturalOrder} from './ui.js';
 import {formatAge, formatCount, formatPercent, hiddenHeading, textInput, update} from './widgets.js';
 
 const tones = {alive: 'good', draining: 'warn', left: 'muted'};
+const stateOf = node => node.lost ? 'lost' : node.state;
 const maxPullRows = 200;
+const maxListedPulls = 1000; // of one edge, by the API
 
 const load = (title, field, format) =>
   ({title, kind: 'number', cell: ({load}) => load && field in load && format(load[field])});
@@ -29,10 +31,10 @@ export function clusterView() {
   const nodes = table({
     title: 'Nodes', key: node => node.name + node.started,
     empty: 'This edge is not in a cluster. Set -cluster.listen and -cluster.join to form one.',
-    rowClass: node => node.state in tones ? '' : 'failed',
+    rowClass: node => stateOf(node) in tones ? '' : 'failed',
     columns: [
       {title: 'Node', cell: node => [node.name, node.name === cluster.name && el('span.muted', ' this edge')]},
-      {title: 'State', isUnlabeled: true, cell: node => badge(tones[node.state] ?? 'bad', node.state)},
+      {title: 'State', isUnlabeled: true, cell: node => badge(tones[stateOf(node)] ?? 'bad', stateOf(node))},
       {title: 'Role', isUnlabeled: true, cell: node => node.role},
       load('Viewers', 'viewers', formatCount),
       load('Egress', 'out_bits_per_second', formatBitrate),

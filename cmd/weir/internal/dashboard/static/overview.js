@@ -42,6 +42,7 @@ function problems() {
     if (alert.streams) return el('span', streamLink(alert), ' and others');
     if (alert.path) return streamLink(alert);
     if (alert.origin) return el('a', {href: link('origins')}, `Origin ${alert.origin}`);
+    if (alert.edge) return el('a', {href: link('cluster')}, `Edge ${alert.edge}`);
     return el('a', {href: link('edge')}, 'This edge');
   }
 
