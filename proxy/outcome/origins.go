@@ -49,6 +49,7 @@ type OriginMeter struct {
 
 type originTally struct {
 	requests, failures, timed int
+	byClass                   [len(statusClasses)]int
 	wait                      time.Duration // of the timed requests together
 }
 
@@ -80,6 +81,7 @@ func (m *OriginMeter) Add(a search.Answer, wait time.Duration) {
 	defer m.mu.Unlock()
 	t := m.window.current(time.Now())
 	t.requests++
+	t.byClass[classIndex(a.Status)]++
 	if result == Failed {
 		t.failures++
 	}
@@ -108,6 +110,12 @@ type OriginResults struct {
 	Requests  int     `json:"requests"`
 	Failures  int     `json:"failures"`
 	FirstByte float64 `json:"first_byte_seconds,omitempty"` // the mean
+
+	// The responses by status class.
+	Status2xx int `json:"2xx,omitempty"`
+	Status3xx int `json:"3xx,omitempty"`
+	Status4xx int `json:"4xx,omitempty"`
+	Status5xx int `json:"5xx,omitempty"`
 }
 
 // Recent returns the latest results. m may be nil.
@@ -121,6 +129,10 @@ func (m *OriginMeter) Recent() (r OriginResults) {
 	for _, t := range m.window.all(time.Now()) {
 		r.Requests += t.requests
 		r.Failures += t.failures
+		r.Status2xx += t.byClass[2]
+		r.Status3xx += t.byClass[3]
+		r.Status4xx += t.byClass[4]
+		r.Status5xx += t.byClass[5]
 		timed += t.timed
 		wait += t.wait
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
+	dto "github.com/prometheus/client_model/go"
 
 	"weir/proxy"
 )
@@ -32,6 +33,7 @@ type Recorder struct {
 	results   *prometheus.CounterVec
 	served    prometheus.Counter // the series of nearly all requests
 	failures  atomic.Uint64
+	byClass   [len(statusClasses)]atomic.Uint64 // without served, which spares those requests a second counter
 	open      openRequests
 	symptoms  symptomMonitor
 	balancers balancerMonitor
@@ -98,6 +100,7 @@ func (r *Recorder) count(rec *Record) {
 		return
 	}
 	r.results.WithLabelValues(protocol, class, string(rec.result), cmp.Or(string(rec.Reason), noReason)).Inc()
+	r.byClass[classIndex(rec.Status)].Add(1)
 	if rec.result.IsFailure() {
 		r.failures.Add(1)
 	}
@@ -105,3 +108,14 @@ func (r *Recorder) count(rec *Record) {
 
 // Failures returns how many requests and sessions of viewers have failed, or were refused at a limit.
 func (r *Recorder) Failures() uint64 { return r.failures.Load() }
+
+// StatusCounts returns how many requests and sessions of viewers have ended, by status class, such as 5xx.
+func (r *Recorder) StatusCounts() map[string]uint64 {
+	var served dto.Metric
+	_ = r.served.Write(&served) // cannot fail for a counter
+	counts := map[string]uint64{"2xx": uint64(served.GetCounter().GetValue())}
+	for i, class := range statusClasses {
+		counts[class] += r.byClass[i].Load()
+	}
+	return counts
+}

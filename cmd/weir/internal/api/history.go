@@ -31,6 +31,8 @@ type LoadSample struct {
 	CPUCores      *float64  `json:"cpu_cores,omitempty"`       // nil in the first sample
 	MemoryBytes   int64     `json:"memory_bytes"`
 	BitrateIn     int64     `json:"origin_bits_per_second"`
+
+	RequestRates map[string]float64 `json:"requests_per_second,omitempty"` // of viewers, by status class
 }
 
 // LoadHistory lists samples, oldest first.
@@ -72,6 +74,7 @@ type cumulativeLoadCounters struct {
 	at           time.Time
 	cpuSeconds   float64
 	failures     uint64
+	statuses     map[string]uint64
 	sent, filled int64 // bytes of the cache
 	received     int64 // bytes from origins
 }
@@ -117,10 +120,12 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	sample := LoadSample{Time: now.at.UTC().Truncate(time.Second)}
 	sample.Viewers, sample.BitrateOut = s.audience()
 	now.cpuSeconds, sample.MemoryBytes = s.resourceUsage()
+	now.statuses = s.cfg.Outcomes.StatusCounts()
 	now.received = s.cfg.Balancer.Uplink().Received()
 	if !last.at.IsZero() {
 		sample.BitrateIn = int64(8 * float64(now.received-last.received) / now.at.Sub(last.at).Seconds())
 		sample.FailureRate = float64(now.failures-last.failures) / sampleInterval.Seconds()
+		sample.RequestRates = requestRates(last.statuses, now.statuses)
 		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
 	}
 	if part := s.part("cache"); part != nil {
@@ -132,6 +137,17 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	}
 	*last = now
 	return sample
+}
+
+// requestRates returns the rates of the status classes that have occurred between two samples.
+func requestRates(before, after map[string]uint64) map[string]float64 {
+	rates := map[string]float64{}
+	for class, n := range after {
+		if n > before[class] {
+			rates[class] = float64(n-before[class]) / sampleInterval.Seconds()
+		}
+	}
+	return rates
 }
 
 // hitRatio returns the share of the bytes sent from the cache that it has not fetched, or nil if none were sent.

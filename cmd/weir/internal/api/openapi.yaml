@@ -1094,6 +1094,10 @@ components:
             requests: *count
             failures: {<<: *count, description: "Those with a server error, 429 or no response."}
             first_byte_seconds: {type: number, description: The mean time until the response header.}
+            2xx: {<<: *count, description: The responses of this status class. Absent if there are none.}
+            3xx: *count
+            4xx: *count
+            5xx: *count
     Timeshift:
       type: object
       required: [path, window_s, ranges, bytes, recording]
@@ -1249,6 +1253,10 @@ components:
         out_bits_per_second: *count
         live_streams: *count
         failures_per_second: {type: number, description: "Viewers' requests that failed, or were refused at a limit."}
+        requests_per_second:
+          type: object
+          description: Viewers' finished requests and sessions by status class, such as `4xx`. Rates of 0 are absent.
+          additionalProperties: {type: number}
         origin_bits_per_second: {type: integer, description: What has arrived from origins and sources.}
         spared_bits_per_second: {type: integer, description: What viewers got without the origins sending it.}
         cache_hit_ratio: {type: number, description: "By bytes, from 0 to 1. Absent if the cache has sent none."}
