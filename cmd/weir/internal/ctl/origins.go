@@ -119,7 +119,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		switch {
 		case o.Trouble != "" && o.State == "up":
 			state, since = "unhealthy", o.Worse
-		case o.State == "up":
+		case o.State == "up" && o.Word != "draining":
 			up++
 		}
 		if o.Full && state == "up" {
