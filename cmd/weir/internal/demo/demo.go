@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"io"
+	"io/fs"
 	"net"
 	"net/http"
 	"net/url"
@@ -30,6 +31,7 @@ import (
 
 const (
 	streamPath      = "/live/clock"
+	hlsFolder       = "/hls/"                // a cached stream is named after its folder
 	viewerInterval  = 500 * time.Millisecond // between the starts of two built-in viewers
 	minKillInterval = time.Second            // lets one origin come back before the other is killed
 )
@@ -202,6 +204,7 @@ func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (er
 	for range 2 {
 		o, err := origintest.New(origintest.Options{
 			Addr: "127.0.0.1:0", HTTP: "127.0.0.1:0", Log: log, NoIndex: true, // it would hide the edge's list
+			Files: originFiles{},
 		})
 		if err != nil {
 			return fmt.Errorf("embedded origin: %w", err)
@@ -218,6 +221,14 @@ func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (er
 	}
 	d.node, err = edge.New(c, log, level)
 	return err
+}
+
+// originFiles has the default files of an origin, both at its root and in hlsFolder.
+type originFiles struct{}
+
+// Open implements fs.FS.
+func (originFiles) Open(name string) (fs.File, error) {
+	return origintest.Files().Open(strings.TrimPrefix(name, hlsFolder[1:]))
 }
 
 // forwardSignals copies signals until done is closed.
@@ -266,7 +277,7 @@ func (d *demo) welcome() string {
 		if d.canRewind {
 			page += "  rewind   http://" + a.String() + "/cam/harbor/   pause, or go back up to 10 minutes\n"
 		}
-		file = "\n  HLS      ffplay http://" + a.String() + "/clip.m3u8   (served from the cache)"
+		file = "\n  HLS      ffplay http://" + a.String() + hlsFolder + "clip.m3u8   (served from the cache)"
 		if d.folder != "" {
 			file = "\n           http://" + a.String() + "/vod/   (lists the local folder " + d.folder + ")" + file
 		}
@@ -295,7 +306,8 @@ func (d *demo) runViewers(ctx context.Context, log *zap.Logger) {
 			}
 		})
 		wg.Go(func() {
-			if err := d.fetch(ctx, files); err != nil && ctx.Err() == nil {
+			err := errors.Join(d.fetch(ctx, files, "clip.m3u8"), d.fetch(ctx, files, "clip.ts"))
+			if err != nil && ctx.Err() == nil {
 				log.Warn("built-in HTTP viewer failed", zap.Int("number", i+1), zap.Error(err))
 			}
 		})
@@ -318,13 +330,13 @@ func (d *demo) view(ctx context.Context, url string, i int) error {
 	return v.Run(ctx)
 }
 
-// fetch downloads the clip over HTTP, through the cache.
-func (d *demo) fetch(ctx context.Context, c *http.Client) error {
+// fetch downloads a file of the clip over HTTP, through the cache.
+func (d *demo) fetch(ctx context.Context, c *http.Client, name string) error {
 	a := d.node.Front.HTTPAddr()
 	if a == nil {
 		return nil
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.String()+"/clip.ts", nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+a.String()+hlsFolder+name, nil)
 	if err != nil {
 		return err
 	}
