@@ -13,10 +13,10 @@ const (
 	system = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock " +
 		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable proxy/localfile "
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
-		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/* " +
+		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/simulated " +
 		"proxy/hashlru proxy/verdict proxy/renumber "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
-		"proxy/declaration proxy/outcome proxy/roster "
+		"proxy/declaration proxy/outcome proxy/roster proxy/internal/readiness "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest " +
 		"proxy/icecast proxy/uplink "

@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/internal/readiness"
 	"weir/proxy/optional"
 )
 
@@ -113,7 +114,7 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		if !slices.Contains(excluded, p.Name) {
 			c = a.checkPart(p)
 		}
-		if slices.Contains(excluded, overloadCheck) && isOverloadAlone(c.err) {
+		if slices.Contains(excluded, overloadCheck) && readiness.IsOverloadAlone(c.err) {
 			c.State = stateDegraded
 		}
 		all = append(all, c)
@@ -127,15 +128,6 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 // overloadCheck is the name that excludes overload. Excluding all of admission control would also hide a drain through
 // the admin API, and missing JWT keys.
 const overloadCheck = "overload"
-
-// isOverloadAlone reports whether err, and each error that it joins, is a refusal for overload.
-func isOverloadAlone(err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !isOverloadAlone(err) })
-	}
-	r, ok := errors.AsType[*proxy.Refusal](err)
-	return ok && r.Reason == proxy.Overloaded
-}
 
 // A partError lets the health checks on other ports exclude a part.
 type partError struct {

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/internal/readiness"
 	"weir/proxy/optional"
 	"weir/proxy/wire"
 )
@@ -32,9 +33,9 @@ func (f *Front) healthRefusal(c *conn, query url.Values) *proxy.Refusal {
 		return nil
 	}
 	switch err := joinFailures(f.readiness(), query["exclude"]); {
-	case err == nil, isOverloadAlone(err) && slices.Contains(query["exclude"], "overload"):
+	case err == nil, readiness.IsOverloadAlone(err) && slices.Contains(query["exclude"], "overload"):
 		return nil
-	case isOverloadAlone(err):
+	case readiness.IsOverloadAlone(err):
 		return &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: time.Second}
 	}
 	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
@@ -74,15 +75,6 @@ func joinFailures(err error, excluded []string) error {
 		}
 	}
 	return errors.Join(kept...)
-}
-
-// isOverloadAlone reports whether err, and each error that it joins, is a refusal for overload.
-func isOverloadAlone(err error) bool {
-	if joined, ok := err.(interface{ Unwrap() []error }); ok {
-		return !slices.ContainsFunc(joined.Unwrap(), func(err error) bool { return !isOverloadAlone(err) })
-	}
-	r, ok := errors.AsType[*proxy.Refusal](err)
-	return ok && r.Reason == proxy.Overloaded
 }
 
 // isHTTPHealthCheck reports whether r is OPTIONS *, or asks for readyPath.
