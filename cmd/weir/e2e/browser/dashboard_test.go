@@ -131,6 +131,7 @@ func TestDashboard(t *testing.T) {
 	d.audit("overview")
 	d.enter("q", "DEAD")
 	d.expect("tbody tr", "unreachable")
+	d.expect("td.wide", "connection refused (origin ")
 
 	d.press("Tracks")
 	d.expect("dl", "H.264 video")
@@ -218,6 +219,7 @@ func TestDashboardShowsProxiedStreams(t *testing.T) {
 	harness.RunFFmpeg(t, dir, "-i", "http://"+n.Front.HTTPAddr().String()+"/film.mp4", "-c", "copy", "-f", "null", "-")
 
 	d := openDashboard(t, n, "t0ken")
+	d.waitUntil(`document.querySelector('.double .chart')?.ariaLabel?.match(/at most (0\.|[1-9])/)`) // requests
 	d.press("/film.mp4")
 	d.expect("main", "Origin spared")
 	d.press("Play")

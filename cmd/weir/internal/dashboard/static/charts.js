@@ -2,7 +2,7 @@
 
 import {get} from './api.js';
 import {el, formatBitrate, formatBytes} from './ui.js';
-import {formatCount, formatPercent, update} from './widgets.js';
+import {formatCount, formatPercent, statusCounts, statusTones, update} from './widgets.js';
 
 const steps = (base, ...factors) => [0, 1, 2, 3, 4].flatMap(power => factors.map(factor => factor * base ** power));
 const decimalSteps = steps(1000, 1, 2, 5, 10, 20, 50, 100, 200, 500);
@@ -11,11 +11,11 @@ const ratioSteps = decimalSteps.map(step => step / 100);
 const shorten = text => text.replace(/ (.?)(i?B|bit\/s)/, '$1').replace(' ', '');
 
 // Each metric is a field of the API's samples. now gives a newer value from the node object, and top is the least
-// height of the axis.
+// height of the axis. A field that is byStatus has a figure, and a line, for each status class.
 const metrics = [
+  {title: 'Requests per second', field: 'requests_per_second', byStatus: true, format: formatCount, top: 2,
+    note: (_, sample) => sample.failures_per_second > 0 && `(${formatCount(sample.failures_per_second)} failed)`},
   {title: 'Viewers', field: 'viewers', now: node => node.viewers, format: formatCount, color: 'accent', top: 2},
-  {title: 'Failed requests', field: 'failures_per_second', format: formatCount, color: 'bad', top: 2,
-    note: () => 'per second'},
   {title: 'Egress', field: 'out_bits_per_second', now: node => node.out_bits_per_second, format: formatBitrate,
     color: 'accent', top: 1e6},
   {title: 'Origin link', field: 'origin_bits_per_second', format: formatBitrate, color: 'accent', top: 1e6,
@@ -38,6 +38,18 @@ const color = name => getComputedStyle(document.body).getPropertyValue('--' + na
 // axisStep returns the smallest round step of which two reach max.
 const axisStep = (metric, max) => (metric.steps ?? decimalSteps).find(step => 2 * step >= Math.max(max, metric.top));
 
+// linesOf returns the lines of a metric's chart. Each has a color, and reads its value from a sample.
+const linesOf = ({field, color, byStatus}) => byStatus
+  ? Object.entries(statusTones).map(([name, color]) => ({color, read: sample => sample[field]?.[name] ?? 0}))
+  : [{color, read: sample => sample[field] ?? null}];
+
+// withoutZeroRuns interrupts a line while it stays at 0, so that a healthy period has no red base line.
+const withoutZeroRuns = values => values.map((value, i) => value || values[i - 1] || values[i + 1] ? value : null);
+
+// totalOf returns a metric's value in a sample.
+const totalOf = ({field, byStatus}, sample) =>
+  byStatus ? Object.values(sample[field] ?? {}).reduce((sum, rate) => sum + rate, 0) : sample[field] ?? null;
+
 function plotOptions(metric, onCursor) {
   const axis = {
     stroke: () => color('muted'), font: '10.5px system-ui, sans-serif', ticks: {show: false},
@@ -55,34 +67,38 @@ function plotOptions(metric, onCursor) {
       {...axis, size: 42, gap: 4, splits: (_, i, min, max) => [0, max / 2, max],
         values: (_, values) => values.map(value => shorten(metric.format(value)))},
     ],
-    series: [{}, {
-      stroke: () => color(metric.color), fill: () => color(metric.color) + '26', width: 1.5, points: {show: false},
-    }],
+    series: [{}, ...linesOf(metric).map(line => ({
+      stroke: () => color(line.color), fill: () => color(line.color) + '26', width: 1.5, points: {show: false},
+    }))],
     hooks: {setCursor: [onCursor]},
   };
 }
 
 function chartTile(metric) {
   const value = el('.value.truncate'), box = el('.chart', {role: 'img'});
-  const plot = new uPlot(plotOptions(metric, showValue), [[], []], box);
+  const lines = linesOf(metric), legend = el('span.legend');
+  const plot = new uPlot(plotOptions(metric, showValue), [[], ...lines.map(() => [])], box);
   const resizing = new ResizeObserver(() => plot.setSize({width: box.clientWidth, height: box.clientHeight}));
   resizing.observe(box);
-  let node;
+  let node, shown;
 
   // showValue shows the value under the pointer, or else the current one.
   function showValue() {
     if (!node) return;
-    const [times, values] = plot.data, i = plot.cursor.idx;
+    const i = plot.cursor.idx, sample = shown.at(i ?? -1) ?? {};
     const [number, note] = i == null
-      ? [metric.now?.(node) ?? values.at(-1), metric.note?.(node)]
-      : [values[i], clock(times[i], true)];
+      ? [metric.now?.(node) ?? totalOf(metric, sample), metric.note?.(node, sample)]
+      : [totalOf(metric, sample), clock(seconds(sample), true)];
     update(value, number == null ? '–' : metric.format(number), note && el('small', ' ', note));
+    update(legend, metric.byStatus && statusCounts(sample[metric.field]));
   }
 
   function show(samples, newNode) {
     node = newNode;
-    const values = samples.map(sample => sample[metric.field] ?? null);
-    plot.setData([samples.map(seconds), values]);
+    shown = samples;
+    const values = samples.map(sample => totalOf(metric, sample));
+    const [first, ...others] = lines.map(line => samples.map(line.read));
+    plot.setData([samples.map(seconds), first, ...others.map(withoutZeroRuns)]);
     box.ariaLabel = `${metric.title} in the last hour: at most ${metric.format(Math.max(0, ...values))}`;
     showValue();
   }
@@ -92,7 +108,9 @@ function chartTile(metric) {
     plot.destroy();
   }
 
-  return {content: el('.panel.tile', el('h2', metric.title), value, box), show, close};
+  const content = el(metric.byStatus ? '.panel.tile.double' : '.panel.tile',
+    el('h2', metric.title, legend), value, box);
+  return {content, show, close};
 }
 
 let samples = []; // outlives the view, so that only new samples are fetched

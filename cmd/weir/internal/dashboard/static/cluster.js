@@ -66,7 +66,7 @@ export function clusterView() {
     const rows = byStream(cluster.nodes).filter(row => Object.values(row).join().toLowerCase().includes(text));
     pulls.show(rows.slice(0, maxPullRows), rows.length);
     pulls.content.hidden = !cluster.enabled;
-    const partial = cluster.nodes.filter(node => node.load?.live_streams > (node.pulls?.length ?? 0));
+    const partial = cluster.nodes.filter(node => node.pulls?.length >= maxListedPulls);
     update(note, rows.length > maxPullRows && `Showing the first ${maxPullRows}. `,
       partial.length > 0 && `Only some pulls are listed for ${partial.map(node => node.name).join(', ')}.`);
     note.hidden = !note.hasChildNodes();

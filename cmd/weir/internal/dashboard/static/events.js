@@ -2,7 +2,7 @@
 
 import {listTable} from './table.js';
 import {badge} from './ui.js';
-import {formatTime, hiddenHeading, streamLink} from './widgets.js';
+import {causeFirst, formatTime, hiddenHeading, streamLink} from './widgets.js';
 
 const tones = {
   up: 'good', down: 'bad', switched: 'warn', connected: 'good', disconnected: 'warn', gap: 'bad', raised: 'bad',
@@ -11,7 +11,7 @@ const tones = {
 const typeBadge = ({type}) => badge(tones[type.split('.')[1]] ?? 'muted', type.replace('.', ' '));
 
 const describe = event => [
-  event.reason?.replaceAll('_', ' '), event.address, event.push, event.message, event.error,
+  event.reason?.replaceAll('_', ' '), event.address, event.push, event.message, causeFirst(event.error),
   event.path && event.origin && [event.previous_origin, event.origin].filter(Boolean).join(' → '),
 ].filter(Boolean).join(': ');
 

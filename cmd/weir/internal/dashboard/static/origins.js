@@ -3,7 +3,9 @@
 import {at, get, request} from './api.js';
 import {listTable} from './table.js';
 import {badge, el} from './ui.js';
-import {actionButton, formatCount, formatPercent, formatSince, hiddenHeading, update} from './widgets.js';
+import {
+  actionButton, causeFirst, formatCount, formatPercent, formatSince, hiddenHeading, statusCounts, update,
+} from './widgets.js';
 
 const tones = {up: 'good', idle: 'muted', ejected: 'warn', down: 'bad'};
 
@@ -13,10 +15,14 @@ const drainButton = ({name, draining}) => actionButton(draining ? 'Resume' : 'Dr
   done: `${draining ? 'Resumed' : 'Draining'} ${name}.`,
 });
 
-const count = (title, field) => ({title, kind: 'number', cell: origin => formatCount(origin[field])});
-
 // isFailing is true for an origin that fails most requests, even if it passes its health checks.
 const isFailing = ({recent}) => recent.failures >= 3 && 2 * recent.failures > recent.requests;
+
+// healthBadge does not call a drained origin up, since it gets no new viewers.
+function healthBadge(origin) {
+  if (origin.state !== 'up') return badge(tones[origin.state], origin.state);
+  return isFailing(origin) ? badge('bad', 'failing') : !origin.draining && badge(tones.up, 'up');
+}
 
 const recentErrors = ({recent: {failures, requests}}) =>
   requests > 0 && el(failures ? 'span.bad' : 'span', `${formatCount(failures)} of ${formatCount(requests)}`);
@@ -42,21 +48,21 @@ export function originsView() {
     rowClass: o => o.state === 'down' || isFailing(o) ? 'failed' : '',
     columns: [
       {title: 'Origin', cell: o => `${o.scheme}://${o.name}`},
-      {title: 'State', isUnlabeled: true,
-        cell: o => [o.state === 'up' && isFailing(o) ? badge('bad', 'failing') : badge(tones[o.state], o.state),
-          o.draining && [' ', badge('warn', 'draining')], o.full && [' ', badge('warn', 'full')]]},
+      {title: 'State', kind: 'stacked', isUnlabeled: true,
+        cell: o => [healthBadge(o), o.draining && [' ', badge('warn', 'draining')],
+          o.full && [' ', badge('warn', 'full')]]},
       {title: 'Since', cell: o => o.since && formatSince(o.since).replace('since ', '')},
       {title: 'Paths', cell: o => o.pools?.join(', ')},
       {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
-      count('Weight', 'weight'),
+      {title: 'Weight', kind: 'number', cell: o => formatCount(o.weight)},
       {title: 'Sessions', kind: 'number', cell: o => formatSessions(o, totals)},
       {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},
-      {title: 'Errors in 25 s', kind: 'number', cell: recentErrors},
+      {title: 'Status in 25 s', kind: 'stacked', cell: o => statusCounts(o.recent)},
+      {title: 'Errors', kind: 'number', cell: recentErrors},
       {title: 'First byte', kind: 'number',
         cell: o => o.recent.first_byte_seconds && formatLatency(o.recent.first_byte_seconds)},
-      count('Connects', 'dials'),
-      count('Failed connects', 'failures'),
-      {title: 'Last error', kind: 'wide', cell: o => o.reason ?? o.last_error},
+      {title: 'Failed connects', kind: 'number', cell: o => `${formatCount(o.failures)} of ${formatCount(o.dials)}`},
+      {title: 'Last error', kind: 'wide', cell: o => causeFirst(o.reason ?? o.last_error)},
       {title: 'Actions', kind: 'actions', cell: drainButton},
     ],
   });

@@ -8,7 +8,8 @@ import {timeshiftTable} from './timeshift.js';
 import {el, formatBitrate, formatDuration, icon, stateBadge} from './ui.js';
 import {vodTable} from './vod.js';
 import {
-  describeProxied, formatCount, formatSince, hiddenHeading, link, panel, streamLink, streamName, textInput, update,
+  causeFirst, describeProxied, formatCount, formatSince, hiddenHeading, link, panel, streamLink, streamName,
+  textInput, update,
 } from './widgets.js';
 
 export function overview(params) {
@@ -88,7 +89,7 @@ const columns = [
   figure('Reconnects', 'reconnects', formatCount),
   figure('Loss', 'lost_packets', formatCount),
   {title: 'Last error', sort: '-last_error_at', kind: 'wide', isUnlabeled: true,
-    cell: s => s.last_error && el(s.state === 'failed' ? 'span.bad' : 'span.muted', s.last_error)},
+    cell: s => s.last_error && el(s.state === 'failed' ? 'span.bad' : 'span.muted', causeFirst(s.last_error))},
 ];
 
 // openPath goes to the page of a stream that need not exist yet, for its keys and its embed code.

@@ -3,7 +3,7 @@
 import {at, get, request} from './api.js';
 import {listTable} from './table.js';
 import {badge, el, fill, formatBitrate} from './ui.js';
-import {actionButton, hiddenHeading, link, streamLink, toast} from './widgets.js';
+import {actionButton, causeFirst, hiddenHeading, link, streamLink, toast} from './widgets.js';
 
 const tones = {sending: 'good', connecting: 'warn', failed: 'bad'};
 
@@ -21,11 +21,11 @@ const actions = ({id, paused}) => [
 const isWildcard = push => push.path.endsWith('/*');
 
 function describe(push) {
-  if (push.state === 'failed') return push.last_error;
+  if (push.state === 'failed') return causeFirst(push.last_error);
   return [
     isWildcard(push) && push.streams?.map(stream => stream.path).join(', '),
     push.published_only && 'only while an encoder delivers', !push.editable && 'set in the configuration',
-    push.last_error && `last error: ${push.last_error}`,
+    push.last_error && `last error: ${causeFirst(push.last_error)}`,
   ].filter(Boolean).join('; ');
 }
 

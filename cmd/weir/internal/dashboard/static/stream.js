@@ -13,7 +13,8 @@ import {timeshiftFacts} from './timeshift.js';
 import {badge, el, formatBitrate, formatBytes, formatDuration, icon, stateBadge} from './ui.js';
 import {viewerTable} from './viewers.js';
 import {
-  describeProxied, facts, formatCount, formatPercent, formatSince, formatTime, link, panel, streamName, toast, update,
+  causeFirst, describeProxied, facts, formatCount, formatPercent, formatSince, formatTime, link, panel, streamName,
+  toast, update,
 } from './widgets.js';
 
 export function streamView(params) {
@@ -35,7 +36,8 @@ export function streamView(params) {
     update(heading, el('h1', stream.name ?? streamName(key)),
       hasEnded(stream) ? badge('muted', 'ended') : stateBadge(stream), el('.grow'),
       source?.editable && [el('a.button', {href: link('source', {path: key.path})}, 'Edit'), removeButton(key.path)]);
-    update(notices, stream.state === 'failed' && el('p.notice.bad', stream.last_error ?? 'The source has failed.'),
+    update(notices,
+      stream.state === 'failed' && el('p.notice.bad', causeFirst(stream.last_error ?? 'The source has failed.')),
       isMissing && el('p.notice.warn', 'No stream is configured or running at this path yet.'),
       isClosed && el('p.notice.warn', 'No encoder may publish: set publish: /live/ in the configuration.'),
       isMissing && !stream.urls.rtmp && el('p.notice.warn', 'OBS needs RTMP: set rtmp: ":1935" in the configuration.'),
@@ -103,7 +105,7 @@ function describe(stream, source) {
     'Lost packets': isLive && formatCount(stream.lost_packets),
     ...timeshiftFacts(stream.timeshift),
     'Last error': stream.state !== 'failed' && stream.last_error &&
-      `${stream.last_error} (${formatTime(stream.last_error_at)})`,
+      `${causeFirst(stream.last_error)} at ${formatTime(stream.last_error_at)}`,
   };
 }
 

@@ -3,7 +3,7 @@
 // A column has a title, and these fields. The first column names the row.
 //
 //   cell         returns the content for an item
-//   kind         a CSS class: number, wide (takes the remaining width, and truncates) or actions
+//   kind         a CSS class: number, wide (takes the remaining width, and truncates), stacked (wraps) or actions
 //   sort         the API's sort parameter for the first click on the heading
 //   isUnlabeled  on a phone, the value needs no title before it
 

@@ -38,6 +38,22 @@ export const formatTime = time => new Date(time).toLocaleString('sv'); // as in 
 export const formatSince = time =>
   'since ' + formatTime(time).slice(Date.now() - Date.parse(time) < 12 * 3600e3 ? 11 : 0, 16);
 
+// errorContext matches the prefixes of up to four words that wrap a cause, as in "dial tcp 10.0.0.1:80: connect: ".
+const errorContext = /^(?:(?:\S*[^\s:] ){0,3}\S+: )+/;
+
+// causeFirst moves the context of an error to its end, so that a truncated cell still shows the cause.
+export function causeFirst(error) {
+  const context = error?.match(errorContext)?.[0];
+  return context ? `${error.slice(context.length)} (${context.slice(0, -2)})` : error;
+}
+
+// statusTones has the color of each status class.
+export const statusTones = {'2xx': 'good', '3xx': 'muted', '4xx': 'warn', '5xx': 'bad'};
+
+// statusCounts shows the figures of the status classes that occur in counts.
+export const statusCounts = (counts = {}) => Object.entries(statusTones).filter(([name]) => counts[name])
+  .map(([name, tone]) => [el(`span.status-count.${tone}`, `${name} `, el('b', formatCount(counts[name]))), ' ']);
+
 // link returns the URL of a view.
 export function link(view, params = {}) {
   const query = String(new URLSearchParams(Object.entries(params).filter(([, value]) => value)));
@@ -87,4 +103,4 @@ export const textInput = (name, label, attributes) => el('input', {
 
 // describeProxied summarizes a stream of the cache or of pass-through, whose media Weir does not parse.
 export const describeProxied = s => ['cached', 'relayed'].includes(s.kind) &&
-  `${s.kind}${s.kind === 'cached' ? ` (${formatPercent(s.cache_hit_ratio)} hits)` : ''} from ${s.origin}`;
+  `${s.kind}${s.kind === 'cached' ? ` (${formatPercent(s.cache_hit_ratio)} hits)` : ''}`;
