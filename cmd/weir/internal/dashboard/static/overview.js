@@ -102,7 +102,7 @@ function openPath() {
 function streams(params) {
   const choices = {q: params.get('q'), state: params.get('state'), sort: params.get('sort') ?? 'state'};
   const search = textInput('q', 'Search streams', {
-    type: 'search', value: choices.q, oninput: () => choose({q: search.value.trim()}),
+    type: 'search', placeholder: 'Search', value: choices.q, oninput: () => choose({q: search.value.trim()}),
   });
   const state = el('select', {'aria-label': 'State', onchange: () => choose({state: state.value})},
     el('option', {value: ''}, 'All states'),
