@@ -81,12 +81,17 @@ func (p *Packetizer) Flush(now time.Time, to RTPSink) {
 	p.pending = p.pending[:0]
 }
 
-// Discontinuity announces that the following packets may have other timestamps, PIDs and continuity counters.
-func (p *Packetizer) Discontinuity(to RTPSink) {
-	p.clock.pid = UnknownPID
+// ResetCounters announces that the continuity counters may start again, which is no loss.
+func (p *Packetizer) ResetCounters() {
 	if p.continuity != nil {
 		clear(p.continuity[:])
 	}
+}
+
+// Discontinuity announces that the following packets may have other timestamps, PIDs and continuity counters.
+func (p *Packetizer) Discontinuity(to RTPSink) {
+	p.clock.pid = UnknownPID
+	p.ResetCounters()
 	if s, ok := to.(DiscontinuitySink); ok {
 		s.Discontinuity()
 	}

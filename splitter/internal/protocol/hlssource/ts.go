@@ -232,6 +232,7 @@ func (r *tsSource) Run(ctx context.Context, to live.Sink) error {
 			r.Discontinuity(to)
 			due = tsrtp.Pacer{MaxWait: tsrtp.MaxGap}
 		}
+		r.ResetCounters() // some packagers begin each segment at 0
 		due.PID, next = tsrtp.UnknownPID, s.next
 		pts, cut, ok := firstPTS(s.data)
 		if (pts + r.offset - r.endPTS).Abs() < maxOverlap {

@@ -180,7 +180,7 @@ func (d *tsSource) receive(b []byte, now time.Time, to live.Sink) {
 		return
 	}
 	if lost := d.order.Push(b, now, func(b []byte) { d.align.Align(rtp.Payload(b), pack) }); lost > 0 {
-		to.Lost(lost)
+		to.Lost(lost * max(len(rtp.Payload(b))/tsrtp.PacketSize, 1))
 	}
 }
 

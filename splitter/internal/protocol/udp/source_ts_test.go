@@ -139,7 +139,7 @@ func TestLossIsCounted(t *testing.T) {
 		}
 	}
 	f("raw", 7, livetest.TSPackets(0, 7), livetest.TSPackets(14, 7))
-	f("RTP", 100, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)),
+	f("RTP", 100*7, livetest.RTPPacket(33, 1, livetest.TSPackets(0, 7)),
 		livetest.RTPPacket(33, 102, livetest.TSPackets(14, 7)))
 }
 
