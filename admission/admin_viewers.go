@@ -200,6 +200,8 @@ func (g *Gate) HasGuests(path string) bool {
 // An Audience describes the current viewers of a stream at this edge.
 type Audience struct {
 	Viewers    int
+	Since      time.Time                  // when the first of them was admitted
+	HasPlayers bool                       // one of them has been served more than manifests
 	Egress     proxy.BitRate              // to all viewers
 	MaxEgress  proxy.BitRate              // to one viewer
 	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
@@ -228,6 +230,10 @@ func (g *Gate) Audiences() map[string]Audience {
 	add := func(title string, slot *viewerSlot) {
 		a, titles := all[title], int64(1+len(slot.others)) // a slot's bytes are not counted by title
 		a.Viewers = st.streamViewers(title) + st.otherViewers[title]
+		a.HasPlayers = a.HasPlayers || slot.hasMedia
+		if a.Since.IsZero() || slot.since.Before(a.Since) {
+			a.Since = slot.since
+		}
 		a.Egress += slot.egress / proxy.BitRate(titles)
 		a.MaxEgress = max(a.MaxEgress, slot.egress/proxy.BitRate(titles))
 		a.CachedBytes += slot.cached.Load() / titles

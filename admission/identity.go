@@ -1,6 +1,8 @@
 package admission
 
 import (
+	"slices"
+
 	"weir/admission/addresses"
 	"weir/admission/credentials"
 	"weir/proxy"
@@ -56,16 +58,32 @@ func isStandalone(k playlist.Kind) bool {
 	return k == playlist.Numbered || k == playlist.Download || k == playlist.Archive
 }
 
-// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
+// StreamOf returns the stream that v counts toward, and whether v is one of its players. A player has been served a
+// manifest, and either has been served media or requests a file that a manifest lists.
 func (g *Gate) StreamOf(v *proxy.Viewer) (stream string, isPlaying bool) {
 	id := g.identify(v)
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()
-	slot := g.slots.http[id.key]
+	slot, last := g.slots.http[id.key], g.slots.lastPlayed[id.client]
+	mayBeRefused := slot == nil && v.Subject == "" // refused credentials name no user
+	if mayBeRefused && last != nil && last.key.stream == id.key.stream {
+		slot = last
+	}
 	if slot != nil && id.top == "" && !id.playlist {
 		id.stream = slot.stream
 	}
-	return id.stream, slot != nil && slot.playlist && slot.succeeded
+	hasManifest := slot != nil && slot.playlist && slot.succeeded
+	return id.stream, hasManifest && (slot.hasMedia || id.top != "")
+}
+
+// IsStreaming reports whether a viewer of a stream gets media in a session or an endless response.
+func (g *Gate) IsStreaming(stream string) bool {
+	g.slots.mu.Lock()
+	defer g.slots.mu.Unlock()
+	return slices.ContainsFunc(g.slots.slots, func(v *viewerSlot) bool {
+		isContinuous := v.key == (httpSlotKey{}) || !v.playlist && v.open > 0
+		return isContinuous && v.stream == stream && v.egress > 0
+	})
 }
 
 // isPlaying reports whether v has requested a playlist or segment of the stream that the requested file counts toward.

@@ -208,3 +208,20 @@ func TestObservedRateStandsInForADeclaredOne(t *testing.T) {
 		}
 	}
 }
+
+func TestRefusedPlayerIsKnownButScannerIsNoPlayer(t *testing.T) {
+	withRosters(t, 1, false, nil, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		for _, path := range []string{"/hls/a.m3u8", "/hls/a-1.ts"} {
+			v := proxytest.NewViewer("http", path, 1)
+			v.Subject = "ann"
+			proxytest.Must(t, e.serve(v))
+		}
+		proxytest.Must(t, e.serve(proxytest.NewViewer("http", "/hls/a.m3u8", 2)))
+		for client, want := range map[int]bool{1: true, 2: false, 3: false} {
+			if _, got := e.StreamOf(proxytest.NewViewer("http", "/hls/unlisted.ts", client)); got != want {
+				t.Errorf("client %d is a player: %v", client, got)
+			}
+		}
+	})
+}

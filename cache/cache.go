@@ -64,7 +64,6 @@ import (
 	"weir/cache/internal/prefetch"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy"
@@ -213,10 +212,6 @@ func (c *Cache) Ready() error {
 	}
 	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
 		return alert.CauseOf(err).Wrap(proxy.DegradedError(err.Error()))
-	}
-	if names := c.live.FrozenPlaylists(time.Now()); len(names) > 0 {
-		return proxy.DegradedError(fmt.Sprintf("%d live playlist(s) stopped advancing, including %s; check the encoder",
-			len(names), media.TrimQuery(names[0]))) // the query may have a viewer's token
 	}
 	return nil
 }

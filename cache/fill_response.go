@@ -44,6 +44,7 @@ func (t *fillResponse) handle() {
 	code := t.res.StatusCode
 	switch {
 	case code == http.StatusNotModified && t.stale != nil:
+		t.c.streams.NoteUnchanged(t.request.Path)
 		t.handleNotModified()
 	case code == http.StatusNotModified, code < 200:
 		t.failOrServeStale(&proxy.Refusal{

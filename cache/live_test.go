@@ -271,7 +271,7 @@ func TestFrozenStream(t *testing.T) {
 		if s := r.Status().(Status); s.Frozen != 1 {
 			t.Errorf("%d frozen streams", s.Frozen)
 		}
-		if err := r.Ready(); err == nil || !strings.Contains(err.Error(), "/live/index.m3u8") {
+		if err := r.Ready(); err != nil { // the alert is that of the stream
 			t.Errorf("ready: %v", err)
 		}
 	})

@@ -272,7 +272,7 @@ func (s *Splitter) Status() any { return s.env.Feeds.Status() }
 func (s *Splitter) Ready() error {
 	for _, f := range s.env.Feeds.Streams() {
 		if f.State() == live.Away {
-			return alert.Outage.Wrap(proxy.DegradedError("source of " + f.Path + " is away"))
+			return alert.SourceAway.Wrap(proxy.DegradedError("source of " + f.Path + " is away"))
 		}
 	}
 	return nil

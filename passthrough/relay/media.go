@@ -210,7 +210,11 @@ func (uc *upstreamConn) flush(rt *interleavedChannelMap, buf []byte) {
 			if now.IsZero() {
 				now = time.Now()
 			}
+			isResumed := t.awaitingPlay
 			t.takeSample(buf, now)
+			if isResumed || now.Sub(t.measuredAt) >= measureInterval {
+				t.measure(uc, isResumed)
+			}
 			active = true
 		}
 		if t.pair != nil {

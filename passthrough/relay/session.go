@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/outcome"
+	"weir/proxy/stream"
 	"weir/proxy/uplink"
 	"weir/proxy/wire"
 )
@@ -29,6 +30,7 @@ type session struct {
 	mu       sync.Mutex
 	play     lastPlayRequest
 	tracks   []*track
+	meter    stream.Meter     // of the first track
 	ended    bool             // no more tracks may be added
 	done     chan struct{}    // closed when the session has ended
 	splicers *rtpSplicerGroup // owned by the upstream goroutine; nil before a failover

@@ -19,9 +19,11 @@ type track struct {
 	source         atomic.Pointer[originTrackRef]
 	viewerChannels [2]int // interleaved channels of a TCP viewer
 
-	setupRequest       *wire.Request // saved for failover; nil if too large
-	transport          transportSpec // negotiated with the viewer
-	trackFailoverState               // owned by the upstream goroutine
+	setupRequest       *wire.Request   // saved for failover; nil if too large
+	transport          transportSpec   // negotiated with the viewer
+	trackFailoverState                 // owned by the upstream goroutine
+	sequence           rtp.LossCounter // likewise
+	measuredAt         time.Time       // likewise
 
 	pair        *udp.Pair             // nil for a TCP viewer
 	lanes       [2]*udp.Batch         // owned by the upstream goroutine
@@ -135,7 +137,11 @@ func (t *track) reachedSeek() bool {
 
 // observe records the timestamp of a packet as it is sent to the viewer.
 func (t *track) observe(pkt []byte) {
-	if len(pkt) >= rtp.HeaderLen && t.isPrimary(pkt) {
+	if len(pkt) < rtp.HeaderLen {
+		return
+	}
+	t.sequence.Observe(pkt)
+	if t.isPrimary(pkt) {
 		t.pace.Observe(rtp.Timestamp(pkt))
 	}
 }

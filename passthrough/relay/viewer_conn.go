@@ -47,6 +47,7 @@ type viewerConn struct {
 	frameBuf      []byte      // scratch buffer of the serve goroutine
 	requests      int         // counted by the serve goroutine
 	writeDeadline moment.Time
+	lastSlowWrite moment.Time  // see minBlockTime
 	writing       atomic.Int32 // number of writes in progress
 	lastBlocked   moment.Time  // end of the last write that blocked
 
@@ -362,7 +363,11 @@ func (c *viewerConn) write(b []byte) {
 	c.extendDeadline(began)
 	c.writing.Add(1)
 	_, err := c.rc.Write(b)
-	if time.Since(began) > c.relay.opts.Timeout/10 {
+	took := time.Since(began)
+	if took > minBlockTime {
+		c.lastSlowWrite.Store(time.Now())
+	}
+	if took > c.relay.opts.Timeout/10 {
 		c.lastBlocked.Store(time.Now())
 	}
 	c.writing.Add(-1)

@@ -7,9 +7,10 @@ type Cause int
 
 // The causes. The zero value stands for a problem of the component itself.
 const (
-	Drain    Cause = iota + 1
-	NoInputs       // nothing is configured yet
-	Outage         // of origins or sources, which usually have alerts of their own
+	Drain      Cause = iota + 1
+	NoInputs         // nothing is configured yet
+	Outage           // of origins or sources, which usually have alerts of their own
+	SourceAway       // a stream waits for its source, as at the end of an event
 )
 
 type causedError struct {

@@ -25,6 +25,7 @@ const (
 	maxPath, maxNesting = 1 << 10, 4
 	// These are the bytes of a manifest, a rendition and a file without their paths; see BenchmarkIndexMemory.
 	manifestWeight, renditionWeight, fileWeight = 400, 64, 100
+	liveWeight                                  = 600 // of a liveProgress
 )
 
 // A Stream is what one player plays.
@@ -70,6 +71,7 @@ type Index struct {
 	subfolders simplelru.LRUCache[string, string] // the folder above, whose manifest refers to it
 	folders    map[string]folder                  // those with outermost manifests
 	files      map[uint64]listedFile              // by the hash of a pattern
+	live       map[*entry]*liveProgress
 	weight     int
 
 	// Unless a path has had anySession, or a listing a stem, lookups skip those patterns.
@@ -139,6 +141,7 @@ func TrimExt(name string) string { return strings.TrimSuffix(name, path.Ext(name
 // NewIndex returns an empty Index.
 func NewIndex() *Index {
 	x := &Index{seed: maphash.MakeSeed(), folders: map[string]folder{}, files: map[uint64]listedFile{}}
+	x.live = map[*entry]*liveProgress{}
 	x.manifests, _ = simplelru.NewLRU(math.MaxInt, x.forget) // fails only for a size below 1
 	x.subfolders, _ = simplelru.NewLRU[string, string](MaxSubfolders, nil)
 	return x

@@ -23,6 +23,9 @@ func (x *Index) Add(name string, text []byte) {
 	x.mu.Lock()
 	m, listed := x.find(name)
 	isKnown := m != nil && m.version == l.version
+	if isKnown {
+		x.live[m].confirm()
+	}
 	if m != nil && m.path == name {
 		l.firstID = m.firstID
 	} else if m != nil && listed.rendition == nil {
@@ -72,6 +75,7 @@ func (x *Index) apply(l *listing) (links []Link) {
 	}
 	if len(l.variants) == 0 { // SRS has both kinds of playlist under one path
 		m.isLive, m.isDASH, m.target = l.isLive, l.isDASH, l.target
+		x.follow(m, l)
 		x.list(m, l.renditions)
 	}
 	x.trim()
@@ -213,6 +217,9 @@ func (x *Index) weigh(m *entry) {
 	for _, r := range m.renditions {
 		m.weight += renditionWeight + len(r.name)
 	}
+	if m.isLive {
+		m.weight += liveWeight
+	}
 	x.weight += m.weight
 }
 
@@ -225,6 +232,7 @@ func (x *Index) trim() {
 // forget is called for an evicted manifest.
 func (x *Index) forget(_ string, m *entry) {
 	x.unlist(m, func(listedFile) bool { return true })
+	delete(x.live, m)
 	x.count(m, -1)
 	x.weight -= m.weight
 	if parent, ok := x.manifests.Peek(m.parent); ok {

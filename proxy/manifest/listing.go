@@ -40,6 +40,10 @@ type listing struct {
 	target         time.Duration
 	rate           proxy.BitRate
 
+	position    Position
+	hasPosition bool
+	segments    []playlist.MediaSegment
+
 	variants, renditions []listedRendition
 	subfolders           []string
 	files                int
@@ -102,7 +106,8 @@ func (l *listing) readVariants(all []playlist.Variant) {
 }
 
 func (l *listing) readSegments(h *playlist.HLS) {
-	l.isLive, l.target = !h.Stored, h.Target
+	l.isLive, l.target, l.segments = !h.Stored, h.Target, h.Segments
+	l.position, l.hasPosition = PositionOfHLS(h)
 	l.renditions = []listedRendition{{files: map[pattern]time.Duration{}}}
 	for _, init := range h.Inits {
 		l.add(pattern{before: l.resolve(init.URI)}, 0)
@@ -127,6 +132,7 @@ func (l *listing) readSegments(h *playlist.HLS) {
 
 func (l *listing) readMPD(d *playlist.DASH) {
 	l.isDASH, l.isLive, l.target, l.rate = true, d.Live, d.Segment, proxy.BitRate(d.Bandwidth)
+	l.position, l.hasPosition = PositionOfDASH(d)
 	for _, t := range d.Tracks[max(0, len(d.Tracks)-maxEntries):] {
 		init, template := l.resolve(t.Init), l.resolve(t.Expand("$"))
 		name := "#" + cmp.Or(template, init, strconv.Itoa(len(l.renditions)))

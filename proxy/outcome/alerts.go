@@ -4,8 +4,10 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/alert"
@@ -29,8 +31,15 @@ var failureHints = map[proxy.Reason]hint{
 	proxy.Loop:            {"requests return to this edge", "correct the origin that points back to it"},
 }
 
-var missingHint = hint{
-	"the origin serves the manifest, but none of its segments", "check the packager, and the files' permissions",
+// rejectionHint returns the hint for a cause that is a failure only because no player of the stream gets media.
+func rejectionHint(c cause) hint {
+	switch {
+	case c.reason != OriginStatus:
+		return hint{fmt.Sprintf("the edge responds with status %d", c.status), "check the viewers' links, and the keys"}
+	case isDenial(c.status):
+		return hint{remedy: "check that it allows this edge, and the files' permissions"}
+	}
+	return hint{remedy: "check the packager, which may delete segments too early"}
 }
 
 // ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail without a known cause.
@@ -47,6 +56,9 @@ func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []a
 	for _, f := range findings {
 		if f.stream == wholeEdge {
 			edge = append(edge, f)
+			continue
+		}
+		if f.isStarved && r.cfg.IsStreaming != nil && r.cfg.IsStreaming(f.stream) {
 			continue
 		}
 		isAccounted[f.symptom] = true
@@ -72,11 +84,12 @@ func (f *finding) alert() alert.Alert {
 		a.Error = fmt.Sprintf("%d refusals with status %d in the last %v", f.total, c.status, windowDuration)
 		return a
 	}
-	h := failureHints[c.reason]
+	h, isFailure := failureHints[c.reason]
+	isRejection := !isFailure || c.reason == OriginStatus && c.status < http.StatusInternalServerError
+	if f.isStarved && isRejection {
+		h = rejectionHint(c)
+	}
 	switch {
-	case f.symptom == missing:
-		h = missingHint
-		h.problem += fmt.Sprintf(", which get status %d", c.status)
 	case c.reason == OriginStatus:
 		h.problem = fmt.Sprintf("the origin responds with status %d", c.status)
 	case c.detail != "":
@@ -88,6 +101,10 @@ func (f *finding) alert() alert.Alert {
 	a.Kind, a.Message = alert.ViewersFailing, fmt.Sprintf("viewers fail: %s; %s", h.problem, h.remedy)
 	a.Error = fmt.Sprintf("%d of %d requests in the last %v; weir tail -failed shows them",
 		f.total, f.total+f.served, windowDuration)
+	if f.isStarved {
+		a.Error = fmt.Sprintf("no player has got media for %v; weir tail -errors shows their requests",
+			time.Since(f.since).Round(time.Second))
+	}
 	return a
 }
 

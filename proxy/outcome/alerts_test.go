@@ -60,7 +60,8 @@ func TestViewerAlerts(t *testing.T) {
 		r.Add(response(fmt.Sprintf("/%d/i.m3u8", i), 502))
 	})
 	for _, status := range []int{403, 404} {
-		f("no segments", `viewers_failing "/live" viewers fail: the origin serves the`, func(r *Recorder, _ int) {
+		want := fmt.Sprint(`viewers_failing "/live" viewers fail: the origin responds with status `, status)
+		f("no segments", want, func(r *Recorder, _ int) {
 			serve(r, "/live/i.m3u8", 1)
 			r.Add(response("/live/1.ts", status))
 		})
@@ -135,6 +136,12 @@ func TestWatchedStreamsAreBounded(t *testing.T) {
 		r := newRecorder()
 		for i := range 10 * maxWatched {
 			r.Add(refusal(fmt.Sprintf("/%d/a", i), i, proxy.Full, fmt.Errorf("cause %d", i)))
+		}
+		for i := range 2 * maxWatched {
+			r.Add(response(fmt.Sprintf("/%d/1.ts", i), 404))
+		}
+		if n := len(r.symptoms.starving); n != maxWatched {
+			t.Errorf("%d streams without media", n)
 		}
 		count := r.symptoms.streams[wholeEdge].window.current(time.Now()).failures[limited]
 		if len(r.symptoms.streams) != maxWatched || len(count.causes) != maxCauses || count.total != 10*maxWatched {

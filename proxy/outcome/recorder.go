@@ -19,8 +19,12 @@ type Config struct {
 	Metrics prometheus.Registerer
 	// Log gets each record. It must not block, nor keep the record.
 	Log func(*Record)
-	// StreamOf returns the stream that v counts toward, and whether v has been served one of its manifests.
+	// StreamOf returns the stream that v counts toward, and whether v is one of its players.
 	StreamOf func(v *proxy.Viewer) (stream string, isPlaying bool)
+	// IsStreaming reports whether a viewer of a stream gets media in a session or an endless response.
+	IsStreaming func(stream string) bool
+	// NoteGone gets the path of a manifest that the origin has not found for a player.
+	NoteGone func(path string)
 	// PlayingSince returns when v was admitted, and whether it has been served media since.
 	PlayingSince func(v *proxy.Viewer) (since time.Time, isPlaying bool)
 	// RecordSendTime gets the time for which the writes of a large HTTP response have blocked.
@@ -43,6 +47,7 @@ type Recorder struct {
 // New returns a Recorder, which needs no goroutine.
 func New(cfg Config) *Recorder {
 	r := &Recorder{cfg: cfg, symptoms: symptomMonitor{streamOf: cfg.StreamOf, streams: map[string]*watchedStream{}}}
+	r.symptoms.starving, r.symptoms.noteGone = map[string]*starvation{}, cfg.NoteGone
 	r.open.viewers = map[*Trace]*proxy.Viewer{}
 	r.balancers.clients = map[netip.Addr]map[netip.Addr]time.Time{}
 	r.results = promauto.With(cfg.Metrics).NewCounterVec(prometheus.CounterOpts{

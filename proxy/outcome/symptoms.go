@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
 )
 
 const (
@@ -20,9 +19,6 @@ const (
 	minFailingShare = 0.1
 	// settleDelay is how long a stream's successes must have been counted before the share means anything.
 	settleDelay = 3 * time.Second
-	// missingDelay is how long all segments of a stream must have been missing. DASH players often request a segment
-	// too early, by up to its duration.
-	missingDelay = 15 * time.Second
 	// minClients is how many clients must reach a limit that one of them could reach alone.
 	minClients = 3
 
@@ -35,7 +31,6 @@ type symptom int
 
 const (
 	failing symptom = iota
-	missing         // the manifest is served, but its segments are not found or are denied
 	limited
 	numSymptoms
 )
@@ -52,6 +47,16 @@ type failureCount struct {
 	total   int
 	causes  map[cause]int
 	clients []netip.Addr // up to minClients
+}
+
+func (f *failureCount) add(r *Record) {
+	c := cause{r.Reason, r.Status, r.upstream.name, strings.Clone(r.detail())}
+	if r.upstream.isPeer {
+		c.origin = "through the edge " + c.origin
+	}
+	f.total++
+	f.addCause(c, 1)
+	f.addClient(r.Viewer.Addr.Addr())
 }
 
 func (f *failureCount) addCause(c cause, n int) {
@@ -81,16 +86,15 @@ func (f *failureCount) merge(other *failureCount) {
 
 // A tally counts the results of a stream.
 type tally struct {
-	served, segments int // the latter are among the former
-	failures         [numSymptoms]failureCount
+	served   int
+	failures [numSymptoms]failureCount
 }
 
 // A watchedStream has recently had a failure.
 type watchedStream struct {
-	since       time.Time
-	lastMissing time.Time
-	window      slidingWindow[tally]
-	raised      [numSymptoms]time.Time // zero without an alert
+	since  time.Time
+	window slidingWindow[tally]
+	raised [numSymptoms]time.Time // zero without an alert
 }
 
 // wholeEdge is the key of the watchedStream that counts for all streams. It shows failures that are spread too thinly
@@ -101,11 +105,15 @@ const wholeEdge = ""
 // so that a healthy edge takes no lock for it.
 type symptomMonitor struct {
 	streamOf   func(*proxy.Viewer) (stream string, isPlaying bool)
-	isWatching atomic.Bool // streams is not empty
+	noteGone   func(path string)
+	isWatching atomic.Bool // streams or starving is not empty
 
-	mu      sync.Mutex
-	streams map[string]*watchedStream
+	mu       sync.Mutex
+	streams  map[string]*watchedStream
+	starving map[string]*starvation
 }
+
+func (m *symptomMonitor) updateWatching() { m.isWatching.Store(len(m.streams)+len(m.starving) > 0) }
 
 func (m *symptomMonitor) add(r *Record) {
 	switch {
@@ -114,16 +122,12 @@ func (m *symptomMonitor) add(r *Record) {
 		m.countServed(r.Viewer)
 	case r.result == Failed:
 		m.countFailure(r, failing)
+		m.countUnserved(r)
 	case r.result == Limited:
 		m.countFailure(r, limited)
-	case r.Reason == OriginStatus && r.result == Rejected && isSegment(r.Viewer):
-		m.countFailure(r, missing)
+	case r.result == Rejected:
+		m.countUnserved(r)
 	}
-}
-
-func isSegment(v *proxy.Viewer) bool {
-	kind := playlist.Of(v.Path)
-	return kind == playlist.Segment || kind == playlist.Part || kind == playlist.Numbered
 }
 
 func (m *symptomMonitor) countServed(v *proxy.Viewer) {
@@ -138,41 +142,22 @@ func (m *symptomMonitor) countServed(v *proxy.Viewer) {
 		w.window.current(now).served++
 	}
 	if w := m.streams[stream]; w != nil {
-		t := w.window.current(now)
-		t.served++
-		if isSegment(v) {
-			t.segments++
-		}
+		w.window.current(now).served++
 	}
+	m.feed(stream, v)
 }
 
 func (m *symptomMonitor) countFailure(r *Record, s symptom) {
-	keys := make([]string, 0, 2)
-	if s != missing {
-		keys = append(keys, wholeEdge)
-	}
+	keys, now := append(make([]string, 0, 2), wholeEdge), time.Now()
 	if r.Viewer.Path != "" {
-		if stream, isPlaying := m.streamOf(r.Viewer); isPlaying || s != missing {
-			keys = append(keys, stream)
-		}
-	}
-	c, now := cause{r.Reason, r.Status, r.upstream.name, strings.Clone(r.detail())}, time.Now()
-	if r.upstream.isPeer {
-		c.origin = "through the edge " + c.origin
+		stream, _ := m.streamOf(r.Viewer)
+		keys = append(keys, stream)
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, key := range keys {
-		w := m.watch(key, now)
-		if w == nil {
-			continue
-		}
-		f := &w.window.current(now).failures[s]
-		f.total++
-		f.addCause(c, 1)
-		f.addClient(r.Viewer.Addr.Addr())
-		if s == missing {
-			w.lastMissing = now
+		if w := m.watch(key, now); w != nil {
+			w.window.current(now).failures[s].add(r)
 		}
 	}
 }
@@ -194,6 +179,7 @@ type finding struct {
 	since   time.Time
 	served  int
 	failureCount
+	isStarved bool // see starvation
 }
 
 // findings returns the current symptoms, and the streams that have any failures. It stops watching the others.
@@ -212,7 +198,7 @@ func (m *symptomMonitor) findings() (all []finding, watched []string) {
 			if w.raised[s].IsZero() {
 				w.raised[s] = now
 			}
-			all = append(all, finding{stream, s, w.raised[s], sum.served, sum.failures[s]})
+			all = append(all, finding{stream, s, w.raised[s], sum.served, sum.failures[s], false})
 		}
 		if failures == 0 {
 			delete(m.streams, stream)
@@ -220,14 +206,14 @@ func (m *symptomMonitor) findings() (all []finding, watched []string) {
 			watched = append(watched, stream)
 		}
 	}
-	m.isWatching.Store(len(m.streams) > 0)
+	all = append(all, m.starvedStreams(now)...)
+	m.updateWatching()
 	return all, watched
 }
 
 func (w *watchedStream) sum(now time.Time) (sum tally) {
 	for _, t := range w.window.all(now) {
 		sum.served += t.served
-		sum.segments += t.segments
 		for s := range numSymptoms {
 			sum.failures[s].merge(&t.failures[s])
 		}
@@ -245,8 +231,6 @@ func (w *watchedStream) has(s symptom, sum *tally, now time.Time) bool {
 	switch {
 	case f.total < minCount:
 		return false
-	case s == missing:
-		return sum.served > 0 && sum.segments == 0 && w.lastMissing.Sub(w.since) >= missingDelay
 	case s == limited:
 		return len(f.clients) >= minClients || f.hasSharedLimit()
 	}

@@ -43,6 +43,7 @@ type Publisher struct {
 	Bytes            uint64  `json:"received_bytes"`
 	LostPackets      uint64  `json:"lost_packets"`
 	KeyframeInterval float64 `json:"keyframe_interval_s,omitempty"` // the last one
+	Reception
 
 	// These are set if it is forwarded to an origin. Path then lacks the stream's name.
 	Origin string      `json:"origin,omitempty"` // empty while no origin has the stream

@@ -106,6 +106,7 @@ type Stats struct {
 	Reconnects  int      `json:"reconnects"`
 	LostPackets uint64   `json:"lost_packets"`
 	Warnings    []string `json:"warnings,omitempty"` // why outputs cannot start, or omit a track
+	Reception
 }
 
 // A CacheMeter is a proxy.Ticket that counts toward the hit ratio of its stream.
@@ -140,6 +141,8 @@ type ActiveStream struct {
 	Origin  string       // as in Stats
 	Problem string       // why viewers cannot use the media that arrives
 	Stats   func() Stats // may parse media, so call it only for streams that are shown
+
+	Reception Reception
 
 	// IsResponse reports that the stream is an endless response of an HTTP origin, and plays only at that URL.
 	IsResponse bool

@@ -1,14 +1,12 @@
 package uplink
 
 import (
-	"fmt"
-	"maps"
-	"slices"
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/proxy/alert"
+	"weir/proxy/stream"
 )
 
 // Received returns the bytes that have arrived from origins and sources.
@@ -32,19 +30,17 @@ func (s *Scheduler) Register(reg prometheus.Registerer) {
 	}, func() float64 { return float64(s.Bandwidth()) / 8 }))
 }
 
-// Alerts is the alert.Source of the watched streams that stay behind the clock.
-func (s *Scheduler) Alerts() []alert.Alert {
+// Delays returns how far the link has delayed each watched stream, by its title or else its path. For a proxied stream,
+// it shows slow segments, which its manifests do not.
+func (s *Scheduler) Delays() map[stream.Key]stream.Reception {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	byPath := map[string]alert.Alert{} // the Representations of an MPD share one
+	all := map[stream.Key]stream.Reception{}
 	for st := range s.watched {
 		if d := &st.lag; d.at.Sub(d.lateSince) >= alertDelay {
-			byPath[st.Path+"?"+st.Query] = alert.Alert{
-				Kind: alert.StreamBehind, Path: st.Path, Query: st.Query, Since: d.lateSince, NeedsLog: true,
-				Message: fmt.Sprintf("the stream is %d s behind the clock; the link to its origin is too slow for "+
-					"it, or its encoder is", d.current.Round(time.Second)/time.Second),
-			}
+			k := stream.Key{Path: cmp.Or(st.title, st.Path), Query: st.Query}
+			all[k] = stream.Reception{Lag: d.current.Round(time.Second).Seconds(), BehindSince: d.lateSince}
 		}
 	}
-	return slices.Collect(maps.Values(byPath))
+	return all
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // A testPull reports the samples of a stream until it is ended.
@@ -144,8 +145,8 @@ func TestCongestedStreamGetsTheLink(t *testing.T) {
 		lingering, warm := l.linger(speed), l.download(Background())
 		viewer := l.download(new(Demand))
 		time.Sleep(30 * time.Second)
-		if len(lingering.ended) == 0 || len(l.Alerts()) > 0 {
-			l.t.Errorf("%d lingering pulls have ended; alerts: %v", len(lingering.ended), l.Alerts())
+		if len(lingering.ended) == 0 || len(l.Delays()) > 0 {
+			l.t.Errorf("%d lingering pulls have ended; alerts: %v", len(lingering.ended), l.Delays())
 		}
 		if warm.Load() > viewer.Load()/2 || viewer.Load() < 29*100*mbit {
 			l.t.Errorf("warming got %d bytes, and a viewer %d", warm.Load(), viewer.Load())
@@ -154,7 +155,7 @@ func TestCongestedStreamGetsTheLink(t *testing.T) {
 }
 
 func TestSlowSourceCostsOthersNothing(t *testing.T) {
-	f := func(name string, maxHeld time.Duration, wantAlert string, speed func(age, lag time.Duration) float64) {
+	f := func(name string, maxHeld time.Duration, wantLag float64, speed func(age, lag time.Duration) float64) {
 		simulate(t, 0, func(l *testLink) {
 			lingering := l.linger(nil)
 			l.read(Background(), 1<<40, 1)
@@ -162,34 +163,34 @@ func TestSlowSourceCostsOthersNothing(t *testing.T) {
 			if held := l.heldWithin(10 * time.Minute); held > maxHeld || len(lingering.ended) > 0 {
 				l.t.Errorf("%s: held for %v, and ended %d lingering pulls", name, held, len(lingering.ended))
 			}
-			alerts := l.Alerts()
-			if len(alerts) > 0 != (wantAlert != "") || len(alerts) > 0 && !strings.Contains(alerts[0].Message, wantAlert) {
-				l.t.Errorf("%s: alerts %v, want %q", name, alerts, wantAlert)
+			alerts := l.Delays()
+			if alerts[stream.Key{Path: "/a"}].Lag != wantLag || len(alerts) > 0 != (wantLag > 0) {
+				l.t.Errorf("%s: alerts %v, want %v s", name, alerts, wantLag)
 			}
 		})
 	}
-	f("half speed", 5*time.Second, " 300 s behind", constantSpeed(0.5))
-	f("slightly slow", 5*time.Second, " 30 s behind", constantSpeed(0.95))
-	f("a pause, and then slow", 5*time.Second, " 62 s behind", func(age, _ time.Duration) float64 {
+	f("half speed", 5*time.Second, 300, constantSpeed(0.5))
+	f("slightly slow", 5*time.Second, 30, constantSpeed(0.95))
+	f("a pause, and then slow", 5*time.Second, 62, func(age, _ time.Duration) float64 {
 		if age > sampleInterval && age <= sampleInterval+2*time.Second {
 			return 0
 		}
 		return 0.9
 	})
-	f("slow after a minute", 5*time.Second, " 108 s behind", func(age, _ time.Duration) float64 {
+	f("slow after a minute", 5*time.Second, 108, func(age, _ time.Duration) float64 {
 		if age < time.Minute {
 			return 1
 		}
 		return 0.8
 	})
-	f("a drifting clock", 0, "", constantSpeed(0.995))
-	f("bursts", 0, "", func(age, _ time.Duration) float64 {
+	f("a drifting clock", 0, 0, constantSpeed(0.995))
+	f("bursts", 0, 0, func(age, _ time.Duration) float64 {
 		if age%(6*time.Second) < time.Second {
 			return 6
 		}
 		return 0
 	})
-	f("a step in the timestamps", 0, "", func(age, _ time.Duration) float64 {
+	f("a step in the timestamps", 0, 0, func(age, _ time.Duration) float64 {
 		if age/(5*time.Second) == 2 {
 			return 0
 		}
@@ -202,15 +203,15 @@ func TestSlowSegmentsRaiseAnAlert(t *testing.T) {
 		for range 10 {
 			l.segment("/a", "/a", 6, 4)
 		}
-		if alerts := l.Alerts(); len(alerts) != 1 || !strings.Contains(alerts[0].Message, " 10 s behind") {
+		if alerts := l.Delays(); len(alerts) != 1 || alerts[stream.Key{Path: "/a"}].Lag != 10 {
 			l.t.Errorf("alerts: %v", alerts)
 		}
 		for range 10 { // now the encoder is late
 			l.segment("/a", "/a", 6, 50)
 			time.Sleep(3 * time.Second)
 		}
-		if len(l.Alerts()) > 0 || l.IsBusy() {
-			l.t.Errorf("alerts: %v; busy: %v", l.Alerts(), l.IsBusy())
+		if len(l.Delays()) > 0 || l.IsBusy() {
+			l.t.Errorf("alerts: %v; busy: %v", l.Delays(), l.IsBusy())
 		}
 	})
 }
@@ -238,7 +239,7 @@ func TestSlowViewerIsNoSlowOrigin(t *testing.T) {
 			hasAlert, held := false, time.Duration(0)
 			for range 120 {
 				held += l.heldWithin(time.Second)
-				hasAlert = hasAlert || len(l.Alerts()) > 0
+				hasAlert = hasAlert || len(l.Delays()) > 0
 			}
 			if hasAlert != wantAlert || held > 0 != wantAlert {
 				l.t.Errorf("%s: alert: %v; background transfers waited for %v", name, hasAlert, held)

@@ -59,7 +59,10 @@ type Flow struct {
 	catchUp *gopCatchUp // shared by viewers that start before the next publication; may be nil
 	ended   bool        // End has been called
 	bytes   uint64      // RTP bytes received
+	packets uint64      // likewise
 	dropped uint64      // packets dropped as oversized or malformed
+
+	sequence rtp.LossCounter // of the primary video, as the source numbers it
 
 	forwarders []*Forwarder
 	sharing    *Forwarder // set while packets are stored only in the flow that it writes to
@@ -135,6 +138,7 @@ func (f *Flow) newEpoch(now time.Time) {
 	defer f.mu.Unlock()
 	f.flush(now)
 	f.clock.newEpoch()
+	f.sequence.Restart()
 	f.sparse = heldSparsePackets{}
 	f.closeGate(now)
 }
@@ -172,6 +176,17 @@ func (f *Flow) BytesReceived() uint64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.bytes
+}
+
+// Counts returns the packets that the flow has accepted, and of its primary video the frames and the missing sequence
+// numbers. It counts no frames in MPEG-TS.
+func (f *Flow) Counts() (packets, frames, missing uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.video.track >= 0 {
+		frames = f.tracks[f.video.track].frames
+	}
+	return f.packets, frames, f.sequence.Lost
 }
 
 // SetTitle sets the now-playing title. Downstream edges receive it in RTCP, together with the sender reports.

@@ -18,6 +18,9 @@ func (f *Flow) Packet(track int, pkt []byte, now time.Time) {
 		return
 	}
 	t := f.tracks[i]
+	if i == f.video.track {
+		f.sequence.Observe(pkt)
+	}
 	if t.omitted.has(pkt[1] & 0x7f) {
 		return
 	}
@@ -105,6 +108,7 @@ func (f *Flow) accept(t *rtpTrackState, b []byte, now time.Time) {
 	t.arrived = now
 	t.packets++
 	t.octets += uint32(len(rtp.Payload(b)))
+	f.packets++
 	f.bytes += uint64(len(b))
 }
 

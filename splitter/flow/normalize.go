@@ -18,6 +18,7 @@ type normalizedTrack struct {
 	shift   uint32                    // normalized minus outgoing timestamp, strays aside
 	in, out uint32                    // the last source timestamp that was normalized, and the result
 	seq     uint16                    // the source's sequence number of the last packet that came in order
+	frames  uint64                    // timestamps that were normalized
 }
 
 // maxMisorder is how many sequence numbers a packet can be late (RFC 3550 §A.1).
@@ -58,6 +59,7 @@ func (t *rtpTrackState) normalize(pkt []byte, ts uint32, codec rtp.Codec, now ti
 	case isLate || codec.IsFramePrefix(rtp.Payload(pkt)): // some sources give parameter sets a timestamp of their own
 		return t.shift
 	}
+	t.frames++
 	out, lasting := t.line.Normalize(in, now)
 	if t.in, t.out = in, out; lasting {
 		t.TS -= out - ts - t.shift // so that sender reports follow jumps and drift

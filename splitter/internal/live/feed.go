@@ -90,6 +90,7 @@ type Feed struct {
 	isClosed     bool // the outputs have been closed
 	viewers      viewerSet
 	traffic      bitrateWindow
+	meter        stream.Meter
 }
 
 // An Origin identifies the server that a feed is pulled from.
@@ -202,6 +203,7 @@ func (f *Feed) MarkUp(from Origin) {
 	sample := f.sampleTraffic()
 	f.mu.Lock()
 	f.isConfigured, f.traffic = isConfigured, bitrateWindow{sample, sample, sample}
+	f.meter = stream.Meter{}
 	f.pulls++
 	f.lastOrigin = from
 	f.setState(Up, from)
@@ -232,6 +234,7 @@ func (f *Feed) ObserveMedia(last, video time.Time) {
 	f.lastVideo.Store(video)
 	if f.IsOpen() {
 		f.advanceTraffic()
+		f.measureReception()
 		f.observeUplink()
 	}
 	if d := findOutput[DiagnosticOutput](f); d != nil {

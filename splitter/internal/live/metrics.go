@@ -117,7 +117,7 @@ var (
 	streamAway     = streamDesc("away", "1 while a stream's viewers wait for its source to reconnect.")
 	streamReceived = streamDesc("received_bytes_total", "Bytes of media received from a stream's source.")
 	streamLost     = streamDesc("lost_total",
-		"RTP packets over UDP, or MPEG-TS packets, that were lost between a stream's source and this edge.")
+		"RTP packets, or MPEG-TS packets, that were lost between a stream's source and this edge.")
 	streamSent = streamDesc("sent_bytes_total", "Bytes of media sent to a stream's viewers.")
 )
 
@@ -129,7 +129,7 @@ func (m *streamMetricsCollector) collectInput(f *Feed) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now := ingestCounters{f.Flow.BytesReceived(), f.lost.Load()}
+	now := ingestCounters{f.Flow.BytesReceived(), f.LostPackets()}
 	f.Counters.input.bytes += now.bytes - f.collected.bytes
 	f.Counters.input.lostPackets += now.lostPackets - f.collected.lostPackets
 	f.collected = now

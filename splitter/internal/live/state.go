@@ -75,7 +75,7 @@ func (f *Feed) running() stream.ActiveStream {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	r.Origin = f.origin.Name
+	r.Origin, r.Reception = f.origin.Name, f.meter.Reception()
 	return r
 }
 

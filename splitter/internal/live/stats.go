@@ -12,6 +12,7 @@ import (
 	"weir/proxy/stream"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/rtpjpeg"
+	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
 
@@ -21,14 +22,15 @@ func (f *Feed) Stats() stream.Stats {
 	f.mu.Lock()
 	s := stream.Stats{Origin: f.origin.Name, Viewers: f.viewers.countClients(), Reconnects: max(0, f.pulls-1)}
 	older := f.traffic.older
+	s.Reception = f.meter.Reception()
 	f.mu.Unlock()
 	if !f.IsOpen() {
 		return s
 	}
 	if !f.IsInput() {
-		s.Tracks = f.TrackInfo()
+		s.Tracks = s.Adjust(f.TrackInfo())
 	}
-	s.Title, s.LostPackets = f.Flow.Title(), f.lost.Load()
+	s.Title, s.LostPackets = f.Flow.Title(), f.LostPackets()
 	problem, warnings := f.problems()
 	if problem != "" {
 		s.Warnings = []string{problem}
@@ -39,6 +41,33 @@ func (f *Feed) Stats() stream.Stats {
 		s.BitrateIn, s.BitrateOut = f.sampleTraffic().bitratesSince(older)
 	}
 	return s
+}
+
+// tsPerRTP is the usual number of MPEG-TS packets in an RTP packet.
+const tsPerRTP = 7
+
+// LostPackets returns the packets that an open feed has lost upstream; for MPEG-TS, these are TS packets. A source over
+// TCP counts none, but the sequence numbers of its video show what was lost on an earlier hop.
+func (f *Feed) LostPackets() uint64 {
+	_, _, missing := f.Flow.Counts()
+	if f.IsTS() {
+		missing *= tsPerRTP
+	}
+	return max(f.lost.Load(), missing)
+}
+
+func (f *Feed) measureReception() {
+	a := stream.Arrival{Lost: f.LostPackets()}
+	a.Position, a.At = f.Flow.LiveEdge()
+	a.Packets, a.Frames, _ = f.Flow.Counts()
+	if f.IsTS() {
+		a.Packets = f.Flow.BytesReceived() / tsrtp.PacketSize
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if a.At.After(f.since) { // an earlier one is from the previous source
+		f.meter.Observe(a)
+	}
 }
 
 // A PeerViewer is a Viewer that may be another edge. Such a viewer keeps the feed alive, but is not counted in Stats.

@@ -147,7 +147,7 @@ func (f *Feed) Status() FeedStatus {
 		return st
 	}
 	st.Tracks, st.Title = TrackList(f.SDP.Media), f.Flow.Title()
-	st.InBytes, st.InLost = f.Flow.BytesReceived(), f.lost.Load()
+	st.InBytes, st.InLost = f.Flow.BytesReceived(), f.LostPackets()
 	st.Problem, st.Warnings = f.problems()
 	for _, out := range f.allOutputs() {
 		if p, ok := out.(FeedStatusProvider); ok {

@@ -74,7 +74,7 @@ func TestPullsShareANarrowLink(t *testing.T) {
 					t.Errorf("%v: the third stream gets %v", bandwidth, err)
 				}
 			}
-			if alerts := u.link.Alerts(); len(alerts) != wantAlerts {
+			if alerts := u.link.Delays(); len(alerts) != wantAlerts {
 				t.Errorf("%v: alerts %v", bandwidth, alerts)
 			}
 		})

@@ -64,6 +64,7 @@ type selector struct {
 	relay     relay
 	current   *input    // what viewers see, or nil
 	next      *input    // replaces current at its next keyframe; may be nil
+	lost      uint64    // the lost packets of current, when they were last passed on
 	awaySince time.Time // when the feed was left without media; zero while it has some
 	hasEnded  bool      // the last input has ended on purpose, and none has followed
 }
@@ -259,7 +260,7 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	}
 	s.leave()
 	s.current, s.next, s.awaySince = next, nil, time.Time{}
-	s.hasEnded = false
+	s.hasEnded, s.lost = false, next.feed.LostPackets()
 	s.countShown(1)
 	s.noteShown()
 	s.relay.start(next.feed, s.feed, s.startMode(next, now))
@@ -291,8 +292,14 @@ func (s *selector) countShown(delta int32) {
 	}
 }
 
-// reportMedia passes the arrival times and the title of an input on to the feed, and reports a long silence.
+// reportMedia passes the arrival times, the loss and the title of an input on to the feed, and reports a long
+// silence.
 func (s *selector) reportMedia(in *input, now time.Time) {
+	if in == s.current {
+		lost := in.feed.LostPackets()
+		s.feed.CountLost(int(lost - s.lost))
+		s.lost = lost
+	}
 	s.feed.ObserveMedia(in.Any, in.Video)
 	if title := in.feed.Flow.Title(); title != s.feed.Flow.Title() {
 		s.feed.Flow.SetTitle(title)

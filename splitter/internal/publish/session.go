@@ -183,7 +183,7 @@ func (s *session) status(f *live.Feed) stream.Publisher {
 	p := stream.Publisher{
 		ID: s.id.String(), Path: s.path, Role: s.role, Client: s.client, State: stream.PublisherStandby, Since: s.since,
 		Bitrate: stats.BitrateIn, Bytes: f.Flow.BytesReceived(), LostPackets: stats.LostPackets,
-		KeyframeInterval: live.Seconds(s.activity.load().keyframeInterval),
+		KeyframeInterval: live.Seconds(s.activity.load().keyframeInterval), Reception: stats.Reception,
 	}
 	shown := s.hub.Feeds.Active(live.StreamKey{Path: s.path})
 	if shown != nil && shown.IsOpen() && s.shownBy.Load() > 0 {
@@ -191,6 +191,7 @@ func (s *session) status(f *live.Feed) stream.Publisher {
 	} else {
 		p.Tracks = f.TrackInfo()
 	}
+	p.Tracks = p.Adjust(p.Tracks)
 	switch {
 	case !s.isDelivering():
 		p.State = stream.PublisherSilent

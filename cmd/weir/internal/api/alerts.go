@@ -66,9 +66,10 @@ func (s *Server) healthAlerts() []Alert {
 }
 
 // edgeAlerts returns the alerts of the components, with one for each common cause. An edge that is still empty has no
-// problem. hasDetails says that origins or streams have alerts of their own, which explain an outage.
+// problem, and a stream without its source has its own alert once it fails. hasDetails says that origins or streams
+// have alerts of their own, which explain an outage.
 func edgeAlerts(components []Alert, hasDetails bool) (all []Alert) {
-	isOmitted := map[alert.Cause]bool{alert.NoInputs: true, alert.Outage: hasDetails}
+	isOmitted := map[alert.Cause]bool{alert.NoInputs: true, alert.SourceAway: true, alert.Outage: hasDetails}
 	for _, a := range components {
 		if a.Cause == 0 || !isOmitted[a.Cause] {
 			all = append(all, a)
@@ -103,7 +104,9 @@ func (s *Server) streamAlerts() (all []Alert) {
 		streams[stream.Key{Path: path}] = stream.ActiveStream{Status: status}
 	}
 	for _, r := range s.running() {
-		streams[r.Key] = r
+		if !s.hasEnded(r) {
+			streams[r.Key] = r
+		}
 	}
 	hasFailed := func(path string) bool { return streams[stream.Key{Path: path}].Status.State == stream.Failed }
 	add := func(k stream.Key, status stream.Status, problem string) {
@@ -132,6 +135,15 @@ func (s *Server) streamAlerts() (all []Alert) {
 	return all
 }
 
+// hasEnded reports whether the origin no longer has a stream that is no source, as after an event.
+func (s *Server) hasEnded(r stream.ActiveStream) bool {
+	if r.Status.Reason != stream.NotFound {
+		return false
+	}
+	ladder, _ := s.ladderOf(r.Path)
+	return ladder == "" && s.cfg.Balancer.SourceTarget(r.Path) == "" && !slices.Contains(s.channels, r.Path)
+}
+
 // maxSeparateAlerts is how many streams get an alert each if their viewers suffer for one reason.
 const maxSeparateAlerts = 3
 
@@ -139,7 +151,7 @@ const maxSeparateAlerts = 3
 // viewers fail.
 func (s *Server) viewerAlerts() (all []Alert) {
 	byReason, explained := map[string][]Alert{}, sync.OnceValue(s.troubledStreams)
-	for _, a := range s.cfg.Outcomes.ViewerAlerts(func(path string) bool { return explained()[path] }) {
+	for _, a := range s.viewerSymptoms(s.proxiedStreams(), func(path string) bool { return explained()[path] }) {
 		byReason[a.Reason] = append(byReason[a.Reason], a)
 	}
 	for _, alerts := range byReason {
@@ -147,6 +159,21 @@ func (s *Server) viewerAlerts() (all []Alert) {
 			alerts = []Alert{mergeAlerts("", alerts)}
 		}
 		all = append(all, alerts...)
+	}
+	return all
+}
+
+// viewerSymptoms adds the frozen streams to the alerts of the recorder, which sees their requests succeed.
+func (s *Server) viewerSymptoms(proxied map[string]proxiedStream, isExplained func(path string) bool) []Alert {
+	all := s.cfg.Outcomes.ViewerAlerts(isExplained)
+	for path, p := range proxied {
+		isListed := func(a Alert) bool { return a.Path == path && a.Kind == alert.ViewersFailing }
+		if p.isFrozen() && !isExplained(path) && !slices.ContainsFunc(all, isListed) {
+			all = append(all, Alert{
+				Kind: alert.ViewersFailing, Path: path, Reason: "frozen", Since: p.FrozenSince, NeedsLog: true,
+				Message: "viewers fail: the playlist has stopped advancing; check the encoder, and the origin's disk",
+			})
+		}
 	}
 	return all
 }
@@ -169,9 +196,9 @@ func (s *Server) troubledStreams() map[string]bool {
 const reasonViewersFail stream.FailureReason = "viewers_fail"
 
 // failingStreams returns the status of the streams whose viewers fail, by path.
-func (s *Server) failingStreams() map[string]stream.Status {
+func (s *Server) failingStreams(proxied map[string]proxiedStream) map[string]stream.Status {
 	all := map[string]stream.Status{}
-	for _, a := range s.cfg.Outcomes.ViewerAlerts(func(string) bool { return false }) {
+	for _, a := range s.viewerSymptoms(proxied, func(string) bool { return false }) {
 		if a.Kind == alert.ViewersFailing && a.Path != "" {
 			all[a.Path] = stream.Status{
 				State: stream.Failed, Reason: reasonViewersFail, Since: a.Since,

@@ -13,6 +13,7 @@ func TestAlertsAreMergedByCauseAndNotByText(t *testing.T) {
 	drain, outage := Alert{Message: "a", Cause: alert.Drain}, Alert{Message: "b", Cause: alert.Outage}
 	components := []Alert{
 		drain, drain, {Message: "c", Cause: alert.NoInputs}, outage, outage, {Message: "drain"}, {Message: "x is away"},
+		{Message: "an event has ended", Cause: alert.SourceAway},
 	}
 	for hasDetails, want := range map[bool][]string{
 		true: {"a", "drain", "x is away"}, false: {"a", "b", "drain", "x is away"},

@@ -101,8 +101,10 @@ func New(cfg Config) *Server {
 		alerts: newAlertGauges(cfg.Metrics),
 	}
 	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts, s.viewerAlerts, cfg.Outcomes.BalancerAlerts)
+	s.states.Alerts.Add(s.receptionAlerts)
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	s.splitter, _ = s.part("splitter").(*splitter.Splitter)
+	cfg.Metrics.MustRegister(&receptionCollector{server: s})
 	mux := http.NewServeMux()
 	for pattern, h := range s.routes() {
 		method, path, _ := strings.Cut(pattern, " ")

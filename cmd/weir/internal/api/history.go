@@ -95,8 +95,9 @@ func (s *Server) Run(ctx context.Context) {
 
 // addStreams adds the figures of the live streams. All viewers of a feed but one are spared from its origin.
 func (s *Server) addStreams(sample *LoadSample) {
-	audiences, failing := s.cfg.Gate.Audiences(), s.failingStreams()
-	for _, p := range s.proxiedStreams() {
+	proxied := s.proxiedStreams()
+	audiences, failing := s.cfg.Gate.Audiences(), s.failingStreams(proxied)
+	for _, p := range proxied {
 		if p.status().State == stream.Live && failing[p.path].State != stream.Failed {
 			sample.LiveStreams++
 		}

@@ -75,8 +75,8 @@ paths:
           schema: {type: string, example: -viewers}
           description: >-
             path (with numbers in numeric order), state (failed first), codecs, resolution, frame_rate,
-            in_bits_per_second, out_bits_per_second, viewers, uptime_s, reconnects, lost_packets or last_error_at.
-            A leading minus reverses the order.
+            in_bits_per_second, out_bits_per_second, viewers, uptime_s, reconnects, lag_s, loss_ratio, lost_packets or
+            last_error_at. A leading minus reverses the order.
         - &limit {$ref: "#/components/parameters/limit"}
         - &cursor {$ref: "#/components/parameters/cursor"}
       responses:
@@ -838,6 +838,8 @@ components:
             uptime_s: {<<: *count, description: Since media last began to arrive.}
             reconnects: {type: integer, description: Since the pull started.}
             lost_packets: {<<: *count, description: "Between the source and this edge, since the pull started."}
+            lag_s: &lag {type: number, description: How far the media has fallen behind real time. Absent if 0.}
+            loss_ratio: &loss {type: number, description: The share of the recent packets that were lost. Absent if 0.}
             warnings:
               <<: *texts
               description: Why outputs cannot start or omit a track, and recent problems of SRT connections.
@@ -1043,6 +1045,8 @@ components:
         in_bits_per_second: {<<: *count, description: The mean of the last 5 to 10 s.}
         received_bytes: *count
         lost_packets: *count
+        lag_s: *lag
+        loss_ratio: *loss
         keyframe_interval_s: {type: number, description: The last one.}
         origin: {type: string, description: "Where it is forwarded to. `path` then ends in `…`, in place of the name."}
         push: {$ref: "#/components/schemas/PushStatus"}

@@ -25,6 +25,8 @@ var statsOrders = map[string]func(stream.Stats) string{
 	"viewers":             func(s stream.Stats) string { return numberKey(s.Viewers) },
 	"uptime_s":            func(s stream.Stats) string { return numberKey(s.Uptime) },
 	"reconnects":          func(s stream.Stats) string { return numberKey(s.Reconnects) },
+	"lag_s":               func(s stream.Stats) string { return numberKey(1000 * s.Lag) },
+	"loss_ratio":          func(s stream.Stats) string { return numberKey(1000 * s.LossRatio) },
 	"lost_packets":        func(s stream.Stats) string { return numberKey(s.LostPackets) },
 }
 

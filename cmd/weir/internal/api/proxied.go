@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"weir/admission"
 	"weir/passthrough"
@@ -27,19 +28,29 @@ type proxiedStream struct {
 	path string
 	admission.Audience
 	declaration.Stream
+	manifest.Health
 	origins        []string
 	isRTSP, isHTTP bool
-	isCutOff       bool // all origins of its pool are down
+	isCutOff       bool      // all origins of its pool are down
+	downSince      time.Time // of the last of them
 }
 
 // proxiedStreams returns those that have viewers, by path.
 func (s *Server) proxiedStreams() map[string]proxiedStream {
 	all, relayed, serving := map[string]proxiedStream{}, s.relayedRTSP(), sync.OnceValue(s.servingOrigins)
+	link := s.cfg.Balancer.Uplink()
+	manifests, delays := link.Streams.Health(), link.Delays()
 	for path, a := range s.cfg.Gate.Audiences() {
 		p := relayed[path]
 		p.path, p.Audience = path, a
 		if slices.Max(a.Deliveries[:]) > 0 {
 			s.addHTTP(&p, serving())
+		}
+		if h, ok := manifests[path]; ok && !p.isRTSP {
+			p.Health = h
+		}
+		if delay := delays[stream.Key{Path: path}]; delay.Lag > p.Lag {
+			p.Reception = delay
 		}
 		if len(p.origins) > 0 && !s.cfg.VOD.HasRTSPPath(path) {
 			all[path] = p
@@ -54,10 +65,13 @@ func (s *Server) relayedRTSP() map[string]proxiedStream {
 	if !ok {
 		return nil
 	}
-	all, declared := map[string]proxiedStream{}, relay.Declarations()
+	all, declared, received := map[string]proxiedStream{}, relay.Declarations(), relay.Receptions()
 	for _, session := range relay.Status().(passthrough.RelayStatus).Sessions {
 		origins := append(all[session.Path].origins, session.Origin)
-		all[session.Path] = proxiedStream{Stream: declared[session.Path], origins: origins, isRTSP: true}
+		all[session.Path] = proxiedStream{
+			Stream: declared[session.Path], Health: manifest.Health{Reception: received[session.Path]},
+			origins: origins, isRTSP: true,
+		}
 	}
 	return all
 }
@@ -94,6 +108,14 @@ func (s *Server) addHTTP(p *proxiedStream, serving map[string][]string) {
 			p.origins = append(p.origins, d.Name)
 		}
 	}
+	if !p.isCutOff {
+		return
+	}
+	for _, o := range s.cfg.Balancer.Servers() {
+		if slices.Contains(p.origins, o.Name) && o.Since.After(p.downSince) {
+			p.downSince = o.Since
+		}
+	}
 }
 
 // isFile reports whether the stream is one HTTP response, and not a folder.
@@ -117,19 +139,30 @@ func (p proxiedStream) kind() StreamKind {
 	return KindRelayed
 }
 
+// isFrozen reports whether players keep getting manifests without new media.
+func (p proxiedStream) isFrozen() bool { return p.HasPlayers && !p.FrozenSince.IsZero() }
+
 func (p proxiedStream) status() stream.Status {
 	switch {
 	case p.isCutOff:
-		return stream.Status{State: stream.Failed, Reason: stream.Unreachable, LastError: "all of its origins are down"}
+		return stream.Status{
+			State: stream.Failed, Reason: stream.Unreachable, Since: p.downSince,
+			LastError: "all of its origins are down", LastErrorAt: p.downSince,
+		}
 	case p.IsVOD:
-		return stream.Status{State: StateVOD}
+		return stream.Status{State: StateVOD, Since: p.Since}
+	case !p.GoneSince.IsZero():
+		return stream.Status{State: stream.Idle, Since: p.GoneSince}
+	case !p.FrozenSince.IsZero(): // failingStreams overrules this while it has players
+		return stream.Status{State: stream.Idle, Since: p.FrozenSince}
 	}
-	return stream.Status{State: stream.Live}
+	return stream.Status{State: stream.Live, Since: p.Since}
 }
 
 func (p proxiedStream) stats() stream.Stats {
 	s := stream.Stats{
-		Origin: strings.Join(slices.Compact(slices.Sorted(slices.Values(p.origins))), ", "), Tracks: p.Tracks,
+		Origin: strings.Join(slices.Compact(slices.Sorted(slices.Values(p.origins))), ", "),
+		Tracks: p.Adjust(p.Tracks), Reception: p.Reception,
 		Viewers: p.Viewers, BitrateIn: int64(p.Egress), BitrateOut: int64(p.Egress),
 	}
 	if p.kind() == KindCached {

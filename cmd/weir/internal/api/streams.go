@@ -64,6 +64,9 @@ func (s *Server) newCatalog() streamCatalog {
 	}
 	others := slices.Concat(s.channels, c.ladders)
 	for _, r := range s.running() {
+		if s.hasEnded(r) {
+			r.Status.State, r.Status.Reason = stream.Idle, ""
+		}
 		c.running[r.String()] = r
 		others = append(others, r.String())
 	}
@@ -76,7 +79,7 @@ func (s *Server) newCatalog() streamCatalog {
 		c.running[path] = stream.ActiveStream{Key: stream.Key{Path: path}, Status: p.status(), Stats: p.stats}
 		others = append(others, path)
 	}
-	for path, status := range s.failingStreams() {
+	for path, status := range s.failingStreams(c.proxied) {
 		switch r, isRunning := c.running[path]; {
 		case c.state(path) == stream.Failed:
 		case isRunning:

@@ -115,7 +115,10 @@ func newStreamList(live, watched []listedStream, limit uint) streamList {
 
 func (l *streamList) table() *cli.TextTable {
 	t := &cli.TextTable{
-		Header: []string{"PATH", "VIEWERS", "STATE", "CODECS", "RESOLUTION", "BITRATE", "ERROR"}, TruncateColumn: 6,
+		Header: []string{
+			"PATH", "VIEWERS", "STATE", "CODECS", "RESOLUTION", "BITRATE", "FPS", "LAG", "LOSS", "ERROR",
+		},
+		TruncateColumn: 9,
 	}
 	for _, s := range l.Streams {
 		t.Rows = append(t.Rows, s.row())
@@ -136,25 +139,47 @@ func (l *streamList) table() *cli.TextTable {
 func (s *listedStream) row() []string {
 	var codecs []string
 	var resolution, bitrate, failure string
+	var frameRate float64
 	for _, t := range s.Tracks {
 		codecs = append(codecs, t.Codec)
+		frameRate = cmp.Or(frameRate, t.FrameRate)
 		if t.Width > 0 {
 			resolution = fmt.Sprintf("%dx%d", t.Width, t.Height)
 		}
 	}
 	if rate := cmp.Or(s.BitrateIn, s.ViewerBitrate); rate > 0 {
-		bitrate = fmt.Sprintf("%.3g Mbit/s", float64(rate)/1e6)
+		bitrate = formatBitrate(rate)
 	}
 	if s.State == stream.Failed {
-		failure = s.LastError + ", for " + cli.FormatAge(time.Since(s.Since))
+		failure = s.LastError
+	}
+	if failure != "" && !s.Since.IsZero() { // an older edge may send no time
+		failure += ", for " + cli.FormatAge(time.Since(s.Since))
 	}
 	row := []string{
-		s.Key.String(), strconv.Itoa(s.Viewers), s.Label(), strings.Join(codecs, ", "), resolution, bitrate, failure,
+		s.Key.String(), strconv.Itoa(s.Viewers), s.Label(), strings.Join(codecs, ", "), resolution, bitrate,
+		formatFigure("%.4g", frameRate), formatFigure("%.1fs", s.Lag), formatFigure("%.1f%%", 100*s.LossRatio), failure,
 	}
 	for i := range row {
 		row[i] = cmp.Or(row[i], "-")
 	}
 	return row
+}
+
+// formatFigure returns "" for 0.
+func formatFigure(format string, v float64) string {
+	if v == 0 {
+		return ""
+	}
+	return fmt.Sprintf(format, v)
+}
+
+func formatBitrate(rate int64) string {
+	v, units := float64(rate), []string{"bit/s", "kbit/s", "Mbit/s", "Gbit/s"}
+	for v >= 999.5 && len(units) > 1 {
+		v, units = v/1000, units[1:]
+	}
+	return fmt.Sprintf("%.3g %s", v, units[0])
 }
 
 // pushLines describes a push below the table of weir streams, with one line for each of its streams.
@@ -166,7 +191,7 @@ func pushLines(p stream.Push) (text string) {
 		line := fmt.Sprintf("%s: push %s to %s: %s", s.Path, p.ID, p.Server, s.State)
 		switch s.State {
 		case stream.PushSending:
-			line += fmt.Sprintf(", %.3g Mbit/s", float64(s.Bitrate)/1e6)
+			line += ", " + formatBitrate(s.Bitrate)
 		case stream.PushFailed:
 			line += ": " + s.LastError
 		}

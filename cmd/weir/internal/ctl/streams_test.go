@@ -23,7 +23,7 @@ func TestStreamsTable(t *testing.T) {
 	table := l.table()
 	for i, want := range []string{
 		"/vod|2|-|-|-|-|-", "/b|1|live|H.264, AAC|640x360|2.5 Mbit/s|-",
-		"/a|0|idle|", "/c|0|failed: not found|-|-|-|404",
+		"/a|0|idle|", "/c|0|failed: not found|-|-|-|-|-|-|404",
 	} {
 		if got := strings.Join(table.Rows[i], "|"); !strings.HasPrefix(got, want) {
 			t.Errorf("row %q, want %q", got, want)

@@ -287,7 +287,7 @@ func (n *Node) addAdmin(
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
-	n.alerts.Add(balancer.Uplink().Alerts, n.admission.Alerts)
+	n.alerts.Add(n.admission.Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}
@@ -428,6 +428,7 @@ func (n *Node) addOutcomes(c *Config) error {
 	cfg := outcome.Config{
 		Edge: n.name(), Metrics: n.Metrics, StreamOf: n.admission.StreamOf,
 		PlayingSince: n.admission.PlayingSince, RecordSendTime: n.admission.RecordSendTime,
+		IsStreaming: n.admission.IsStreaming, NoteGone: n.proxied.NoteGone,
 	}
 	if c.access.File != "" {
 		l, err := access.New(*c.access, os.Stdout, n.log)

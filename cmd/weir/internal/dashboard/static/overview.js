@@ -87,7 +87,8 @@ const columns = [
   figure('Viewers', 'viewers', formatCount),
   figure('Uptime', 'uptime_s', formatDuration),
   figure('Reconnects', 'reconnects', formatCount),
-  figure('Loss', 'lost_packets', formatCount),
+  figure('Lag', 'lag_s', (lag = 0) => `${lag} s`),
+  figure('Loss', 'loss_ratio', (loss = 0) => `${+(100 * loss).toFixed(1)}%`),
   {title: 'Last error', sort: '-last_error_at', kind: 'wide', isUnlabeled: true,
     cell: s => s.last_error && el(s.state === 'failed' ? 'span.bad' : 'span.muted', causeFirst(s.last_error))},
 ];

@@ -1,0 +1,65 @@
+package manifest_test
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/manifest"
+)
+
+// listedUntil returns a live playlist with the segments of 4 s that are complete at a position.
+func listedUntil(position time.Duration) []byte {
+	first := int(position / (4 * time.Second))
+	text := fmt.Appendf(nil, "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+	for i := range 5 {
+		text = fmt.Appendf(text, "#EXTINF:4,\n%d.ts\n", first+i)
+	}
+	return text
+}
+
+// A stream is healthy for a minute. It reaches the wanted state within another, and has no other state meanwhile.
+func TestHealth(t *testing.T) {
+	const name, start = "/live/index.m3u8", time.Minute
+	f := func(what, want string, reload func(x *manifest.Index, age time.Duration)) {
+		synctest.Test(t, func(t *testing.T) {
+			x := manifest.NewIndex()
+			for began := time.Now(); time.Since(began) < 10*time.Minute; <-time.After(4100 * time.Millisecond) {
+				age, got := time.Since(began), ""
+				if age < start {
+					x.Add(name, listedUntil(age))
+				} else {
+					reload(x, age)
+				}
+				switch h := x.Health()["/live"]; {
+				case !h.FrozenSince.IsZero():
+					got = "frozen"
+				case !h.GoneSince.IsZero():
+					got = "gone"
+				case !h.BehindSince.IsZero():
+					got = "behind"
+				}
+				if got != want && (got != "" || age > 2*start) {
+					t.Fatalf("%s: %q after %v, want %q", what, got, age, want)
+				}
+			}
+		})
+	}
+	f("a paused player reloads", "", func(x *manifest.Index, age time.Duration) { x.Add(name, listedUntil(age)) })
+	f("a paused player is silent", "", func(*manifest.Index, time.Duration) {})
+	f("restarts", "", func(x *manifest.Index, age time.Duration) { x.Add(name, listedUntil(age%start)) })
+	f("a slow encoder", "behind", func(x *manifest.Index, age time.Duration) {
+		x.Add(name, listedUntil(start+(age-start)*6/10))
+	})
+	f("the same version", "frozen", func(x *manifest.Index, _ time.Duration) { x.Add(name, listedUntil(start)) })
+	f("304", "frozen", func(x *manifest.Index, _ time.Duration) { x.NoteUnchanged(name) })
+	f("an event that ends", "", func(x *manifest.Index, _ time.Duration) {
+		x.Add(name, append(listedUntil(start), "#EXT-X-ENDLIST\n"...))
+	})
+	f("404", "gone", func(x *manifest.Index, _ time.Duration) { x.NoteGone(name) })
+	f("404 for one viewer", "", func(x *manifest.Index, age time.Duration) {
+		x.Add(name, listedUntil(age))
+		x.NoteGone(name)
+	})
+}
