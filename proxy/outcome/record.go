@@ -60,6 +60,9 @@ type AdmissionError string
 // Error returns the cause of the refusal.
 func (e AdmissionError) Error() string { return string(e) }
 
+// ErrEventOver is the cause of a refusal after an encoder has ended its stream, which is no failure.
+var ErrEventOver = errors.New("the encoder has ended the stream")
+
 // A Record describes a request or a session.
 type Record struct {
 	Start    time.Time
@@ -130,6 +133,9 @@ func (r *Record) sendTime() time.Duration {
 }
 
 func (r *Record) resultOfReason() Result {
+	if r.Refusal != nil && errors.Is(r.Refusal.Err, ErrEventOver) {
+		return Canceled
+	}
 	if r.isAtLimit() {
 		if _, isGuess := errors.AsType[GuessError](r.Refusal); !isGuess {
 			return Limited

@@ -73,6 +73,9 @@ func TestPlayersWithoutMedia(t *testing.T) {
 			answer(r, "/live/1.ts", 404, 1)
 		}
 	})
+	f("an encoder ends its event", "", func(r *Recorder, _ int) {
+		r.Add(refusal("/live/i.m3u8", 1, proxy.OriginDown, ErrEventOver))
+	})
 	scanned := f("a scanner", "", func(r *Recorder, i int) {
 		answer(r, fmt.Sprintf("/live/%d.ts", i), 404, 3)
 		answer(r, "/other/i.m3u8", 404, 3)

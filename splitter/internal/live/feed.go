@@ -59,6 +59,7 @@ type Feed struct {
 	variants    [MaxRenditions]atomic.Int32   // see UseVariant
 	substituted atomic.Bool                   // see SetSubstituted
 	direct      atomic.Bool                   // see IsDirect
+	isOver      atomic.Bool                   // see SetOver
 	isMerging   atomic.Bool                   // see BeginMerge
 	lost        atomic.Uint64                 // packets lost upstream
 	collected   ingestCounters                // what Counters includes so far; guarded by streamMetricsCollector.mu
@@ -225,6 +226,12 @@ func (f *Feed) MarkAway() {
 		out.SourceLost()
 	}
 }
+
+// SetOver records whether the feed's last encoder has ended the stream on purpose.
+func (f *Feed) SetOver(isOver bool) { f.isOver.Store(isOver) }
+
+// IsOver returns what SetOver has recorded. Viewers still wait for another encoder, but that is no outage.
+func (f *Feed) IsOver() bool { return f.isOver.Load() }
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
 // provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because

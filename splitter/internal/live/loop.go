@@ -50,6 +50,8 @@ func (f *Feed) admitVia(ctx context.Context, req feedOpenRequest) error {
 		return nil
 	case slices.Contains(hops, f.loops.id):
 		return &proxy.Refusal{Reason: proxy.Loop}
+	case !req.forPeer && f.State() == Away && f.IsOver():
+		return &proxy.Refusal{Reason: proxy.NotFound, Err: errSourceAway}
 	case !req.forPeer && f.State() == Away:
 		return &proxy.Refusal{Reason: proxy.OriginDown, Err: errSourceAway}
 	}

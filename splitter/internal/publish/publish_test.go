@@ -332,6 +332,9 @@ func TestDeliberateEndIsNoFailure(t *testing.T) {
 			if status := v.feed.Progress.Status(); (status.State == stream.Failed) != want {
 				t.Errorf("after %q, the stream is %s", result, status.Label())
 			}
+			if v.feed.IsOver() == want {
+				t.Errorf("after %q, the event is over: %v", result, want)
+			}
 		})
 	}
 }

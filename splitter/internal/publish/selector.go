@@ -66,7 +66,6 @@ type selector struct {
 	next      *input    // replaces current at its next keyframe; may be nil
 	lost      uint64    // the lost packets of current, when they were last passed on
 	awaySince time.Time // when the feed was left without media; zero while it has some
-	hasEnded  bool      // the last input has ended on purpose, and none has followed
 }
 
 func newSelector(h *Hub, f *live.Feed, r ranking, absent error) *selector {
@@ -260,7 +259,8 @@ func (s *selector) switchTo(next *input, now time.Time) {
 	}
 	s.leave()
 	s.current, s.next, s.awaySince = next, nil, time.Time{}
-	s.hasEnded, s.lost = false, next.feed.LostPackets()
+	s.lost = next.feed.LostPackets()
+	s.feed.SetOver(false)
 	s.countShown(1)
 	s.noteShown()
 	s.relay.start(next.feed, s.feed, s.startMode(next, now))
@@ -329,7 +329,7 @@ func (s *selector) leave() {
 
 // lose leaves the current input, which has disconnected. Viewers stay connected.
 func (s *selector) lose() {
-	s.hasEnded = s.current.offer.local.hasEnded()
+	s.feed.SetOver(s.current.offer.local.hasEnded())
 	s.leave()
 	s.feed.Flow.SourceLost()
 	s.reportLoss(errDisconnected)
@@ -356,7 +356,7 @@ func (s *selector) checkAway(now time.Time) error {
 	if isHopeless || now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
 		return errGaveUp
 	}
-	if !s.hasEnded {
+	if !s.feed.IsOver() {
 		s.reportFailure(now)
 	}
 	return nil

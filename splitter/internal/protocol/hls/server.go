@@ -20,6 +20,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
+	"weir/proxy/outcome"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"
@@ -345,6 +346,8 @@ func (s *server) refuse(w http.ResponseWriter, f *live.Feed, err error) {
 		refusal = &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 	case errors.Is(err, hls.ErrTimeout) && f.State() == live.Up:
 		refusal = &proxy.Refusal{Reason: proxy.MediaNotReady, RetryAfter: time.Second, Detail: err.Error(), Err: err}
+	case f.IsOver():
+		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: outcome.ErrEventOver}
 	default:
 		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: err}
 	}
