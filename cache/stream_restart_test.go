@@ -342,12 +342,12 @@ func TestLiveMPDDoesNotGoBack(t *testing.T) {
 			f("23:00", step[0], step[1])
 		}
 		for range 5 {
-			if err := r.Ready(); err != nil {
-				t.Errorf("before the stall: %v", err)
+			if r.Status().(Status).Frozen != 0 {
+				t.Error("the MPD is frozen before the stall")
 			}
 			f("22:59", 3, 3) // another broadcast
 		}
-		if r.Ready() == nil {
+		if r.Status().(Status).Frozen != 1 {
 			t.Error("the frozen MPD is not reported")
 		}
 	})

@@ -9,6 +9,10 @@ import (
 	"weir/proxy/manifest"
 )
 
+const mpd = `<MPD type="dynamic" availabilityStartTime="2000-01-01T00:00:00Z"><Period start="PT0S"><AdaptationSet>
+<Representation id="a"><SegmentTemplate media="$Number$.m4s" %s</SegmentTemplate></Representation>
+</AdaptationSet></Period></MPD>`
+
 // listedUntil returns a live playlist with the segments of 4 s that are complete at a position.
 func listedUntil(position time.Duration) []byte {
 	first := int(position / (4 * time.Second))
@@ -53,6 +57,12 @@ func TestHealth(t *testing.T) {
 		x.Add(name, listedUntil(start+(age-start)*6/10))
 	})
 	f("the same version", "frozen", func(x *manifest.Index, _ time.Duration) { x.Add(name, listedUntil(start)) })
+	f("an MPD that follows the clock", "", func(x *manifest.Index, _ time.Duration) {
+		x.Add("/live/index.mpd", fmt.Appendf(nil, mpd, `duration="4">`))
+	})
+	f("the same timeline", "frozen", func(x *manifest.Index, _ time.Duration) {
+		x.Add("/live/index.mpd", fmt.Appendf(nil, mpd, `><SegmentTimeline><S t="0" d="4" r="4"/></SegmentTimeline>`))
+	})
 	f("304", "frozen", func(x *manifest.Index, _ time.Duration) { x.NoteUnchanged(name) })
 	f("an event that ends", "", func(x *manifest.Index, _ time.Duration) {
 		x.Add(name, append(listedUntil(start), "#EXT-X-ENDLIST\n"...))
