@@ -34,6 +34,7 @@ type upstreamSession struct {
 	missing        string // see live.TrackOmittingSource
 	transport      live.Transport
 	isReconnect    bool          // viewers were already watching when the connection was made
+	isQuickRedial  bool          // it was made in an outage in which the origin had not timed out yet
 	isSuccessor    bool          // the server is the node's newest process
 	isSearched     bool          // other origins have been asked as well, if that was necessary
 	isRaced        bool          // an originRace has asked them

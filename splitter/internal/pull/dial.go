@@ -207,6 +207,7 @@ func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
 	if redirectTarget(err) == nil {
 		p.avoid = conn.link.Origin
 		p.noteTried(p.avoid)
+		p.noteTimeout(p.avoid, err)
 	}
 }
 
@@ -214,6 +215,15 @@ func (p *reconnectSupervisor) noteOpened(conn *upstreamSession, err error) {
 func (p *reconnectSupervisor) noteTried(origin string) {
 	if !slices.Contains(p.tried, origin) {
 		p.tried = append(p.tried, origin)
+	}
+}
+
+// noteTimeout records that an origin was too slow, if err says so.
+func (p *reconnectSupervisor) noteTimeout(origin string, err error) {
+	isSilent := errors.Is(err, live.ErrNoMedia) || errors.Is(err, errStalled)
+	isTimeout := isSilent || errors.Is(err, context.DeadlineExceeded)
+	if isTimeout && !slices.Contains(p.timedOut, origin) {
+		p.timedOut = append(p.timedOut, origin)
 	}
 }
 
@@ -238,6 +248,7 @@ func (p *reconnectSupervisor) newSession(link *proxy.Link, target *url.URL) *ups
 	conn := &upstreamSession{
 		sup: p, link: link, upstreamURL: given, transport: p.transportFor(link), isReconnect: p.hasPlayed,
 		credential: credential, tried: slices.Concat(others, p.tried), draining: make(chan struct{}, 1),
+		isQuickRedial: p.isRedialing && !slices.Contains(p.timedOut, link.Origin),
 	}
 	if proxy.Schemes[u.Scheme].Protocol == "rtmp" && p.mayUseRTMP() {
 		conn.onFound = func() {}
@@ -347,9 +358,10 @@ func (s *upstreamSession) responseTimeout() time.Duration {
 }
 
 // mayStartSlowly reports whether the server gets Config.StartTimeout, because no other origin remains to be tried. A
-// camera on a battery, or a server that starts streams on demand, may need that long.
+// camera on a battery, or a server that starts streams on demand, may need that long. In an outage it must first have
+// timed out, since a hung connection would otherwise delay the return to an origin that has only restarted.
 func (s *upstreamSession) mayStartSlowly() bool {
-	return s.hasStartTimeout() && !s.sup.hasAlternative(s.tried...)
+	return s.hasStartTimeout() && !s.isQuickRedial && !s.sup.hasAlternative(s.tried...)
 }
 
 func (s *upstreamSession) hasStartTimeout() bool {

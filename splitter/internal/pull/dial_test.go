@@ -186,10 +186,35 @@ func TestFailoverWaitsForSlowStandby(t *testing.T) {
 			}
 		})
 	}
-	f("DESCRIBE", 2, 7)
-	f("media", 2, 7)
+	f("DESCRIBE", 2, 5+7)
+	f("PLAY", 2, 5+7)
+	f("media", 2, 5+7)
 	f("DESCRIBE", 3, 1)
 	f("media", 3, 3)
+}
+
+// The first origin is back after a second, while the reconnect hangs there or at a standby.
+func TestHungReconnectGetsNoStartTimeout(t *testing.T) {
+	for origins := 1; origins <= 2; origins++ {
+		synctest.Test(t, func(t *testing.T) {
+			pool := newOriginPool(origins)
+			first, last := pool.origins[0], pool.origins[origins-1]
+			feed := pool.openFeed(t, defaultTimeouts)
+			proxy.Sleep(t.Context(), 5*time.Second)
+			last.mu.Lock()
+			last.codes["DESCRIBE"] = -1
+			last.mu.Unlock()
+			first.kill(first != last)
+			lost := time.Now()
+			proxy.Sleep(t.Context(), time.Second)
+			first.mu.Lock()
+			first.down, first.codes = false, nil
+			first.mu.Unlock()
+			if got := timeToMedia(t, feed, lost); got != 5 {
+				t.Errorf("%d origins: media after %d s, want 5", origins, got)
+			}
+		})
+	}
 }
 
 func TestStalledCameraGetsNoStartTimeout(t *testing.T) {

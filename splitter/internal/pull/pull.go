@@ -116,6 +116,9 @@ type reconnectSupervisor struct {
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
 	tried        []string  // origins that have failed since a connection with media last ended
+	timedOut     []string  // those of them that were too slow
+	isRedialing  bool      // reconnect is running for a feed that has had media
+	hasHadMedia  bool      // a lost connection had delivered media
 	exiting      string    // the origin name of this node's old process, once the feed should leave it
 	mismatched   []string  // origins whose tracks differ from the feed's; they are not tried
 	mismatchedAt time.Time // when mismatched last grew
@@ -253,7 +256,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	next, err := p.watchAndMove(ctx, conn)
 	switch {
 	case next != nil:
-		p.outage, p.tried = reconnectState{}, nil
+		p.outage, p.tried, p.timedOut = reconnectState{}, nil, nil
 		return next, nil
 	case errors.Is(err, errFailback), errors.Is(err, errTracksChanged):
 		p.avoid, p.outage = "", reconnectState{origin: conn.link.Origin, hadMedia: true, cause: err}
@@ -282,8 +285,9 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	} else if errors.Is(err, live.ErrOriginDraining) {
 		p.avoid = conn.link.Origin
 	}
+	p.noteTimeout(conn.link.Origin, err)
 	if p.outage.hadMedia {
-		p.tried = nil
+		p.tried, p.timedOut, p.hasHadMedia = nil, nil, true
 	}
 	p.outage.cause = err
 	var reason stream.FailureReason // after a mere disconnect, the first redial decides

@@ -35,6 +35,8 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	if p.outage.since.IsZero() {
 		p.outage.since = time.Now()
 	}
+	p.isRedialing = p.hasHadMedia
+	defer func() { p.isRedialing = false }()
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.ReconnectTimeout)
 	if soon := time.Now().Add(min(p.cfg.ReconnectTimeout, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
@@ -116,6 +118,7 @@ func (p *reconnectSupervisor) redial(ctx context.Context) (*upstreamSession, err
 	conn, err = p.startAnywhere(ctx, conn, func(conn *upstreamSession) error { return p.start(ctx, conn) })
 	if err != nil {
 		p.markFailed(conn.link.Origin)
+		p.noteTimeout(conn.link.Origin, err)
 		return nil, err
 	}
 	return conn, nil

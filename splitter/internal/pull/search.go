@@ -82,6 +82,7 @@ func (p *reconnectSupervisor) awaitLastCandidate(ctx context.Context, best attem
 		hasFailed := a.err != nil && !errors.Is(a.err, context.Canceled)
 		if hasFailed && a.conn != nil {
 			p.noteTried(a.conn.link.Origin)
+			p.noteTimeout(a.conn.link.Origin, a.err)
 		}
 	}
 	if best.err == nil {
