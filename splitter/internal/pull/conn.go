@@ -37,6 +37,7 @@ type upstreamSession struct {
 	isQuickRedial  bool          // it was made in an outage in which the origin had not timed out yet
 	isSuccessor    bool          // the server is the node's newest process
 	isSearched     bool          // other origins have been asked as well, if that was necessary
+	mayBeUnknown   bool          // another origin lacks the stream, and a viewer may be waiting for that 404
 	isRaced        bool          // an originRace has asked them
 	onFound        func()        // see live.OpenSourceOptions
 	tracksTimeout  time.Duration // likewise

@@ -351,7 +351,7 @@ func (s *upstreamSession) responseTimeout() time.Duration {
 	if s.mayAwaitSilentOrigins() {
 		return s.sup.openTimeout() // it may wait for a keyframe; the cluster detects an edge that hangs
 	}
-	if !s.isPeer() && s.mayStartSlowly() {
+	if !s.isPeer() && !s.mayBeUnknown && s.mayStartSlowly() {
 		return s.sup.cfg.StartTimeout
 	}
 	return s.sup.cfg.Timeout

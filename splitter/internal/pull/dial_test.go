@@ -230,7 +230,7 @@ func TestStalledCameraGetsNoStartTimeout(t *testing.T) {
 	})
 }
 
-// A searchedPool is an originPool of three origins whose links have a search. The balancer chooses origin 0.
+// A searchedPool is an originPool whose links have a search. The balancer chooses origin 0.
 type searchedPool struct {
 	*originPool
 	budgets search.Budgets
@@ -240,8 +240,8 @@ func (*searchedPool) MarkFull(string, time.Duration) {}
 func (*searchedPool) RecordMiss(string)              {}
 func (*searchedPool) RecordFailure(string, error)    {}
 
-func (*searchedPool) Candidates() []search.Candidate {
-	return []search.Candidate{{Name: "0"}, {Name: "1"}, {Name: "2"}}
+func (s *searchedPool) Candidates() []search.Candidate {
+	return []search.Candidate{{Name: "0"}, {Name: "1"}, {Name: "2"}}[:len(s.origins)]
 }
 
 func (s *searchedPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -254,7 +254,7 @@ func (s *searchedPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 	return link, err
 }
 
-// A slow origin is the last candidate if the others lack the stream, whichever was asked first.
+// An origin that has described the stream is the last candidate if the others lack it.
 func TestSearchWaitsForOnlyOriginWithStream(t *testing.T) {
 	f := func(step string, slow, othersCode, want int) {
 		synctest.Test(t, func(t *testing.T) {
@@ -272,8 +272,24 @@ func TestSearchWaitsForOnlyOriginWithStream(t *testing.T) {
 			}
 		})
 	}
-	f("DESCRIBE", 0, 404, 5+7)
-	f("DESCRIBE", 2, 404, 5+7)
 	f("media", 2, 404, 7)
 	f("DESCRIBE", 0, 200, 5)
+}
+
+func TestHungOriginDelaysNotFoundByOneTimeout(t *testing.T) {
+	for _, c := range []struct{ origins, hung int }{{2, 0}, {2, 1}, {3, 0}, {3, 2}} {
+		synctest.Test(t, func(t *testing.T) {
+			pool, began := &searchedPool{originPool: newOriginPool(c.origins)}, time.Now()
+			for _, o := range pool.origins {
+				t.Cleanup(o.close)
+				o.codes["DESCRIBE"] = 404
+			}
+			pool.origins[c.hung].codes["DESCRIBE"] = -1
+			err := newNode(t, defaultTimeouts, pool).open(t, "/cam").err
+			took := time.Since(began).Truncate(time.Second)
+			if proxy.Refused(err).Reason != proxy.NotFound || took != defaultTimeouts.Timeout {
+				t.Errorf("%+v: %v after %v", c, err, took)
+			}
+		})
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"sync"
 
 	"weir/proxy"
@@ -30,14 +29,6 @@ func (a attempt) discard() {
 	}
 }
 
-// mayBeWaking reports whether the first pull of a feed has left a slow origin early, in favor of the others.
-func (a attempt) mayBeWaking() bool {
-	if a.conn == nil || a.conn.isReconnect || !errors.Is(a.err, context.DeadlineExceeded) {
-		return false
-	}
-	return a.conn.hasStartTimeout() && !a.conn.mayStartSlowly()
-}
-
 // abort ends the attempt after a panic.
 func (a *attempt) abort(err error) {
 	if a.conn != nil {
@@ -54,11 +45,12 @@ func (p *reconnectSupervisor) searchStream(
 	if conn == nil || conn.link.Search == nil || conn.isRaced {
 		return conn, err
 	}
+	mayBeUnknown := !p.hasPlayed && live.AnswerOf(err).Verdict == search.Lacks
 	var mu sync.Mutex
 	all := []attempt{{conn, err}}
 	best := search.Run(ctx, conn.link.Search, attempt{conn, err}.result(), search.Request[attempt]{
 		Ask: func(ctx context.Context, origin string) (attempt, search.Answer) {
-			a := p.openAt(ctx, origin, conn.link.Search)
+			a := p.openAt(ctx, origin, conn.link.Search, mayBeUnknown)
 			mu.Lock()
 			defer mu.Unlock()
 			all = append(all, a)
@@ -66,7 +58,7 @@ func (p *reconnectSupervisor) searchStream(
 		},
 		Discard: attempt.discard,
 	}).Value
-	best = p.awaitLastCandidate(ctx, best, all)
+	p.noteAttempts(best, all)
 	if best.conn == nil {
 		best.conn = conn
 	}
@@ -75,9 +67,8 @@ func (p *reconnectSupervisor) searchStream(
 	return best.conn, best.err
 }
 
-// awaitLastCandidate takes the best and all attempts of a search. If only an origin that was too slow may still have
-// the stream, it asks that one again, now with Config.StartTimeout.
-func (p *reconnectSupervisor) awaitLastCandidate(ctx context.Context, best attempt, all []attempt) attempt {
+// noteAttempts records the failures among all attempts of a search, so that the best may be the last candidate.
+func (p *reconnectSupervisor) noteAttempts(best attempt, all []attempt) {
 	for _, a := range all {
 		hasFailed := a.err != nil && !errors.Is(a.err, context.Canceled)
 		if hasFailed && a.conn != nil {
@@ -88,22 +79,16 @@ func (p *reconnectSupervisor) awaitLastCandidate(ctx context.Context, best attem
 	if best.err == nil {
 		best.conn.tried = append(best.conn.tried, p.tried...)
 	}
-	i := slices.IndexFunc(all, attempt.mayBeWaking)
-	isSettled := live.AnswerOf(best.err).Verdict > search.Lacks || ctx.Err() != nil
-	if i < 0 || isSettled || p.hasAlternative(p.tried...) {
-		return best
-	}
-	if a := p.openAt(ctx, all[i].conn.link.Origin, all[i].conn.link.Search); a.err == nil {
-		return a
-	}
-	return best
 }
 
 // openAt reads the SDP at one origin of the search s. It may be called concurrently.
-func (p *reconnectSupervisor) openAt(ctx context.Context, origin string, s *search.Search) (a attempt) {
+func (p *reconnectSupervisor) openAt(
+	ctx context.Context, origin string, s *search.Search, mayBeUnknown bool,
+) (a attempt) {
 	defer proxy.Recover(p.feed.Log, proxy.ScopeSource, a.abort)
 	a = p.dialAt(ctx, origin, s)
 	if a.err == nil {
+		a.conn.mayBeUnknown = mayBeUnknown
 		a.err = a.conn.open(ctx)
 	}
 	return a
@@ -132,7 +117,7 @@ func (p *reconnectSupervisor) startAnywhere(
 	}
 	best := search.Run(ctx, conn.link.Search, attempt{conn, err}.result(), search.Request[attempt]{
 		Ask: func(ctx context.Context, origin string) (attempt, search.Answer) {
-			a := p.openAt(ctx, origin, conn.link.Search)
+			a := p.openAt(ctx, origin, conn.link.Search, false)
 			if a.err != nil {
 				return a, answerInPlaceOf(a.err)
 			}
