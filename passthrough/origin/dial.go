@@ -253,6 +253,9 @@ type originConn struct {
 	*net.TCPConn // nil for sources that are not dialed
 	reader       io.Reader
 	o            *origin
+	table        *originTable
+	path         string
+	isClosed     bool // guarded by originTable.mu
 	meter        *outcome.OriginMeter
 	release      func()
 	opened       time.Time
@@ -278,7 +281,7 @@ func (c *originConn) Close() error {
 
 func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, q *selectionCriteria) *proxy.Link {
 	c := &originConn{TCPConn: conn, o: o, meter: d.recorder.metrics.meterOf(o), release: release, opened: time.Now()}
-	c.isPublisher = q.isPublisher()
+	c.table, c.path, c.isPublisher = d.table, q.path, q.isPublisher()
 	fail := func(err error) { d.recorder.recordSessionFailure(o, c, err) }
 	if conn != nil {
 		c.reader = tcp.Of(conn)

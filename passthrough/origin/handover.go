@@ -32,6 +32,41 @@ func (o *origin) linkClosed(c *originConn) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.links, c)
+	c.isClosed = true
+}
+
+// IsOriginRemoved reports whether the connection's origin has left the configuration or DNS.
+func (c *originConn) IsOriginRemoved() bool {
+	c.table.mu.Lock()
+	defer c.table.mu.Unlock()
+	return c.table.current(c.o) == nil
+}
+
+// current returns o with its present options, or nil if it has been removed. t.mu must be held.
+func (t *originTable) current(o *origin) *origin {
+	for _, other := range t.allLocked() {
+		if other.originState == o.originState {
+			return other
+		}
+	}
+	return nil
+}
+
+// CancelHandover returns a new Link.Leave if the reason for closing the previous one has ended, and otherwise nil.
+func (c *originConn) CancelHandover() <-chan struct{} {
+	t, o := c.table, c.o
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	isSignaled := !c.isClosed && o.links[c] == nil
+	if !isSignaled || o.agent.isDraining() || o.isLeaving {
+		return nil
+	}
+	l := &drainHandoverSchedule{path: c.path, opened: c.opened, leave: make(chan struct{})}
+	if now := t.current(o); now == nil || t.shouldMove(now, l) {
+		return nil
+	}
+	o.links[c] = l
+	return l.leave
 }
 
 // handOver signals each connection that is better off at another origin to move there; see shouldMove. The

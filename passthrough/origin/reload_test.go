@@ -120,3 +120,31 @@ func TestConfigureDoesNotRereadUnchangedOrigins(t *testing.T) {
 		t.Errorf("%v, with the origins %+v", err, status(b))
 	}
 }
+
+func TestLinkDistinguishesDrainFromRemoval(t *testing.T) {
+	a, _ := proxytest.Listen(t, "127.0.0.1")
+	z, _ := proxytest.Listen(t, "127.0.0.1")
+	b := balancer(t, "-origin=rtsp://"+a)
+	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
+	c := l.Conn.(*originConn)
+	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+a+"#weight=2", "-origin=rtsp://"+z)))
+	if c.CancelHandover() != nil {
+		t.Error("canceled a handover that the balancer has not begun")
+	}
+	b.table.drain(a, true, time.Now())
+	b.table.handOver(time.Now())
+	b.table.handOver(time.Now().Add(time.Minute))
+	if !isLeaving(l) || c.IsOriginRemoved() || c.CancelHandover() != nil {
+		t.Error("the link does not report a drain")
+	}
+	b.table.drain(a, false, time.Now())
+	l.Leave = c.CancelHandover()
+	if l.Leave == nil || isLeaving(l) {
+		t.Error("the handover outlasts the drain")
+	}
+	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+z)))
+	advanceHandover(b, time.Minute)
+	if !isLeaving(l) || !c.IsOriginRemoved() || c.CancelHandover() != nil {
+		t.Error("the link does not report a removal")
+	}
+}

@@ -134,7 +134,7 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 			done()
 		}
 	}
-	if now.Before(p.move.next) {
+	if now.Before(p.move.next) || s.cancelDrain() {
 		return nil
 	}
 	return moveError{edge}
@@ -212,7 +212,7 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 			return next, nil
 		}
 		p.feed.Log.Debug("cannot move", zap.Error(err))
-		if conn.isDraining && p.isSource() { // its new URL may have other tracks, or share the camera's only session
+		if conn.isDraining && conn.mustLeave() {
 			return nil, live.ErrOriginDraining
 		}
 		if p.shouldRelease(err) {

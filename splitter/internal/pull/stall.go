@@ -71,6 +71,35 @@ func (s *upstreamSession) beginDrain() bool {
 	return s.isDraining
 }
 
+// A handoverConn is the connection of a link that knows what has become of its origin since Link.Leave was closed.
+type handoverConn interface {
+	IsOriginRemoved() bool
+	// CancelHandover returns a new Link.Leave if the session need not move any more, and otherwise nil.
+	CancelHandover() <-chan struct{}
+}
+
+// mustLeave reports whether a draining session ends even without a replacement. The new URL of a source may have other
+// tracks, or share the camera's only session. At an RTMP origin, the stream stays as long as its encoder does.
+func (s *upstreamSession) mustLeave() bool {
+	c, ok := s.link.Conn.(handoverConn)
+	isRemoved := ok && !s.isRTMPOrigin() && c.IsOriginRemoved()
+	return isRemoved || s.sup.isSource()
+}
+
+// cancelDrain undoes beginDrain if the origin is back in rotation, and reports whether it has.
+func (s *upstreamSession) cancelDrain() bool {
+	c, ok := s.link.Conn.(handoverConn)
+	if !ok || !s.isDraining {
+		return false
+	}
+	leave := c.CancelHandover()
+	if leave == nil {
+		return false
+	}
+	s.link.Leave, s.isDraining, s.sup.avoid = leave, false, ""
+	return true
+}
+
 func (s *upstreamSession) hasPassedTrial() bool {
 	last, _ := s.lastDelivery()
 	return s.flow == nil && live.IsStable(s.watchedSince, last, s.sup.cfg.FailbackDelay)

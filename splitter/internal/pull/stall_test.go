@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"io"
+	"net"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -324,6 +325,23 @@ type drainingPool struct {
 	leave    chan struct{}
 	isSource bool
 	open     live.OpenSourceFunc // nil for RTSP
+
+	isRemoved, isResumed atomic.Bool // what has become of the first origin
+}
+
+// A drainingConn is a handoverConn to the first origin of a pool.
+type drainingConn struct {
+	net.Conn
+	pool *drainingPool
+}
+
+func (c drainingConn) IsOriginRemoved() bool { return c.pool.isRemoved.Load() }
+
+func (c drainingConn) CancelHandover() <-chan struct{} {
+	if c.pool.isResumed.Load() {
+		return make(chan struct{})
+	}
+	return nil
 }
 
 func (s *drainingPool) Source(string) bool { return s.isSource }
@@ -338,7 +356,7 @@ func (s *drainingPool) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 		return s.originPool.DialRTSP(ctx, w)
 	}
 	link, err := s.originPool.DialRTSP(ctx, w)
-	link.Leave = s.leave
+	link.Conn, link.Leave = drainingConn{link.Conn, s}, s.leave
 	return link, err
 }
 
@@ -454,4 +472,24 @@ func TestDrainResumesWhereOldSourceHasStopped(t *testing.T) {
 			t.Errorf("%d sources have resumed, and the stream is at origin %s", follows.Load(), feed.Origin().Name)
 		}
 	})
+}
+
+func TestOnlyDrainKeepsLookingForReplacement(t *testing.T) {
+	for _, state := range []string{"drained", "removed", "resumed"} {
+		synctest.Test(t, func(t *testing.T) {
+			pool := &drainingPool{originPool: newOriginPool(2)}
+			pool.origins[1].codes["DESCRIBE"] = 404
+			feed := pool.drain(t)
+			proxy.Sleep(t.Context(), time.Second)
+			pool.isRemoved.Store(state == "removed")
+			pool.isResumed.Store(state == "resumed")
+			proxy.Sleep(t.Context(), time.Minute)
+			before := pool.origins[1].count("DESCRIBE")
+			proxy.Sleep(t.Context(), time.Minute)
+			isLooking, hasEnded := pool.origins[1].count("DESCRIBE") > before, feed.State() == live.Ended
+			if isLooking != (state == "drained") || hasEnded != (state == "removed") {
+				t.Errorf("%s: the feed is %v; looks for another origin: %v", state, feed.State(), isLooking)
+			}
+		})
+	}
 }
