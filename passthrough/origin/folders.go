@@ -81,13 +81,17 @@ func (o *origin) isDrained() bool {
 }
 
 // readFolder returns the response of the folder o, which costs none of the request's attempts.
-func (hr *httpRouter) readFolder(req *http.Request, o *origin) (httpAttempt, error) {
+func (hr *httpRouter) readFolder(req *http.Request, o *origin, path string) (httpAttempt, error) {
+	replacesServers := (o.IsBackup() || o.isDrained()) && !hr.table.foldersAt(path).isLocal
 	ctx := search.WithAttempts(req.Context(), nil)
 	rr := &retryableRequest{router: hr, req: req, ctx: ctx, body: httpclient.NewRetryableBody(nil)}
 	rr.hardTimeout = headerTimeoutOf(req, rr.body)
 	a := rr.attempt(ctx, o, httpclient.HeaderTimeout{})
 	if a.err != nil {
 		return a, rr.failure()
+	}
+	if replacesServers { // once they are back, they may refuse the file
+		a.res.Header.Set("Cache-Control", "no-store")
 	}
 	outcome.TraceOf(ctx).SetSupplier(o.name, false)
 	hr.recorder.recordSuccess(o)
@@ -100,7 +104,8 @@ func (rr *retryableRequest) isRefusal(a httpAttempt) bool {
 	if answer.Verdict == search.Lacks && a.o.Bucket == nil {
 		return answer.Status == http.StatusForbidden || search.AttemptsOf(rr.ctx).DoubtsLack()
 	}
-	return answer.Verdict == search.Refuses
+	isRateLimited := answer.Status == http.StatusTooManyRequests && a.o.Bucket == nil
+	return isRateLimited || answer.Verdict == search.Refuses
 }
 
 func (p *pool) isLocal() bool {

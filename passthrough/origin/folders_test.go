@@ -74,7 +74,7 @@ func TestFolderComesBeforeServers(t *testing.T) {
 func TestBackupFolderFollowsNoRefusal(t *testing.T) {
 	for response, want := range map[string]string{
 		"200 OK": "server", "401 No": "server", "403 No": "server", "403 No\r\nX-Amz-Request-Id: 1": "server",
-		"410 Expired": "server", "404 No": "folder", "500 No": "folder", "503 No": "folder",
+		"410 Expired": "server", "429 No": "server", "404 No": "folder", "500 No": "folder", "503 No": "folder",
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			b := balancer(t, "-origin", folderWith(t, "folder")+"#backup", "-origin", "http://a")
@@ -86,6 +86,7 @@ func TestBackupFolderFollowsNoRefusal(t *testing.T) {
 			t.Log(response)
 			wantText(t, b, "GET /a.mp4?token=1", want)
 			wantText(t, b, "GET /b.mp4", "server")
+			wantText(t, b, "GET /a.mp4?token=2", want)
 		})
 	}
 }
@@ -102,4 +103,25 @@ func TestBackupFolderReplacesHungOrDrainedServer(t *testing.T) {
 			t.Errorf("with a drained server, the file took %v", d)
 		}
 	})
+}
+
+func TestBackupFolderBesideServersIsNotStored(t *testing.T) {
+	f := func(want bool, args ...string) {
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, args...)
+			defer closeIdle(b)
+			servePipes(b, func(string, *http.Request) (string, time.Duration) { return "server", time.Minute })
+			for _, isDrained := range []bool{false, true} {
+				b.table.drain("a:80", isDrained, time.Now())
+				res, text := exchangeWith(t, b, "GET /a.mp4")
+				if got := res.Header.Get("Cache-Control"); text != "folder" || (got == "no-store") != want {
+					t.Errorf("%v, drained %v: %q with Cache-Control %q", args, isDrained, text, got)
+				}
+			}
+		})
+	}
+	dir := folderWith(t, "folder")
+	f(true, "-origin", dir+"#backup", "-origin", "http://a")
+	f(false, "-origin", dir, "-origin", "http://a")
+	f(false, "-origin", dir+"#backup")
 }

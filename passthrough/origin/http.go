@@ -97,7 +97,7 @@ const prefetchHeadroom = 2
 func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, path string) (httpAttempt, error) {
 	folder, isBackup := hr.table.folderFor(req, path)
 	if folder != nil && !isBackup {
-		return hr.readFolder(req, folder)
+		return hr.readFolder(req, folder, path)
 	}
 	rr := &retryableRequest{router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body)}
 	if folder == nil {
@@ -112,7 +112,7 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 		return best, err
 	}
 	best.close()
-	return hr.readFolder(req, folder)
+	return hr.readFolder(req, folder, path)
 }
 
 // askServers is route without the folders.
