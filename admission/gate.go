@@ -50,8 +50,8 @@ type Config struct {
 	Rules func() *httprule.Set
 	// FanoutDelay returns how long live media has been waiting to be sent. It may be nil.
 	FanoutDelay func() time.Duration
-	// ExpectedViewers is the number of viewers at the old process of an upgrade. As many are admitted without a wait.
-	ExpectedViewers int
+	// Handover is that of the old process of an upgrade, and otherwise nil.
+	Handover *Handover
 }
 
 // A Gate performs admission control for a node. It implements proxy.Admitter and proxy.Part.
@@ -81,6 +81,8 @@ type Gate struct {
 
 	encoders, checkers *lru.Cache[netip.Addr, struct{}] // the clients that have published, or sent a health check
 	handshakeWaits     *lru.Cache[netip.Addr, time.Duration]
+	handover           Handover
+	handoverEnd        time.Time
 }
 
 var (
@@ -112,6 +114,7 @@ func New(cfg Config) (*Gate, error) {
 	g.encoders, _ = lru.New[netip.Addr, struct{}](maxPrioritized) // fails only for size 0
 	g.checkers, _ = lru.New[netip.Addr, struct{}](maxPrioritized)
 	g.handshakeWaits, _ = lru.New[netip.Addr, time.Duration](maxPrioritized)
+	g.inherit(cfg.Handover)
 	g.slots.index = cmp.Or(cfg.Streams, g.slots.index)
 	g.streams = newProxiedStreams(g.slots.index)
 	if cfg.Roster != nil {

@@ -31,10 +31,19 @@ func (g *Gate) checkNewViewer(id *viewerIdentity) error {
 	if err := rates.check(id.client, now); err != nil {
 		return err
 	}
-	if !id.hasWaited && !g.shedder.Viewers.TryTake() {
+	switch {
+	case id.hasWaited, g.wasPlaying(id.client):
+	case g.isReserved():
+		return refuseForLoad("the edge was full before its upgrade")
+	case !g.shedder.Viewers.TryTake():
 		return errMustWait
 	}
 	return rates.take(id.client, now)
+}
+
+// isBusy reports whether new viewers are waiting or refused for lack of resources.
+func (g *Gate) isBusy() bool {
+	return g.shedder.Reason() != "" || g.shedder.Viewers.Len() > 0 || g.connections.shortage() != ""
 }
 
 func refuseForLoad(reason string) *proxy.Refusal {
@@ -78,7 +87,7 @@ func (g *Gate) NoteHealthCheck(a netip.Addr) { g.checkers.Add(addresses.Client(a
 // hasPriority reports whether the connections of an address come before those of newcomers.
 func (g *Gate) hasPriority(a netip.Addr) bool {
 	client := addresses.Client(a)
-	isRemembered := g.encoders.Contains(client) || g.checkers.Contains(client)
+	isRemembered := g.encoders.Contains(client) || g.checkers.Contains(client) || g.wasPlaying(a)
 	return isRemembered || g.HasViewer(a) || g.connections.exempt.contains(a)
 }
 
@@ -99,9 +108,6 @@ func (g *Gate) isAwaitedEncoder(v *proxy.Viewer) bool {
 // IsStarved reports whether the process has recently had so little CPU that a timeout may be its own fault.
 func (g *Gate) IsStarved() bool { return g.shedder.IsStarved() }
 
-// ViewerCount returns the viewers and publishers that count at this edge.
-func (g *Gate) ViewerCount() int { return g.slots.audience().Viewers }
-
 func (st *viewerSlotTable) audience() shed.Audience {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -115,7 +121,6 @@ func (v *viewerSlot) isBatched() bool { return v.protocol == "rtsp" && !v.isPubl
 // newShedder returns a shedder for the viewers in slots.
 func newShedder(cfg *Config, slots *viewerSlotTable) *shed.Shedder {
 	s := shed.New(cfg.shedLimits(), cfg.Log.Named("admission"))
-	s.Expected = cfg.ExpectedViewers
 	s.Audience = func() shed.Audience {
 		a := slots.audience()
 		if cfg.FanoutDelay != nil {

@@ -150,3 +150,31 @@ func TestRefusalsForCapacityAreCountedFromZero(t *testing.T) {
 		t.Errorf("%d series before the first refusal, want those of the alert NoPlacesLeft", len(series))
 	}
 }
+
+func TestViewersKeepTheirPlacesInAnUpgrade(t *testing.T) {
+	for usage, isFull := range map[float64]bool{1: true, 0.5: false} {
+		synctest.Test(t, func(t *testing.T) {
+			old, next := newTestGate(t), newTestGate(t)
+			admitAll := func(g *Gate) {
+				began := time.Now()
+				for n := range 1000 {
+					if _, err := g.admit(proxytest.NewViewer("http", livePlaylist, n)); err != nil || time.Since(began) > 0 {
+						t.Fatalf("viewer %d: %v after %v", n, err, time.Since(began))
+					}
+				}
+			}
+			admitAll(old)
+			runWithCPU(t, old, usage)
+			next.inherit(new(old.Handover()))
+			runWithCPU(t, next, 0)
+			stranger := proxytest.NewViewer("http", livePlaylist, 1001)
+			if _, err := next.admit(stranger); (err != nil) != isFull {
+				t.Errorf("a newcomer after a usage of %v: %v", usage, err)
+			}
+			admitAll(next)
+			advance(handoverTTL)
+			_, err := next.admit(stranger)
+			proxytest.Must(t, err)
+		})
+	}
+}

@@ -70,8 +70,7 @@ func (st *viewerSlotTable) expireDescribed(now time.Time) {
 
 // isClosed reports whether this edge wants no new viewers, whatever its limits allow.
 func (g *Gate) isClosed() bool {
-	isBusy := g.shedder.Reason() != "" || g.shedder.Viewers.Len() > 0 || g.connections.shortage() != ""
-	return g.IsDraining() || isBusy || g.roster.IsLeaving()
+	return g.IsDraining() || g.isBusy() || g.roster.IsLeaving()
 }
 
 // announceRoom passes this edge's room on to the others. The slot table's mutex must be held.

@@ -19,7 +19,6 @@ type workload struct {
 	lead      time.Duration // between its admission and its first media
 	available float64       // what other processes leave; 0 for all
 	batchable float64       // the fraction of a viewer's cost that is paid per write, not per byte
-	expected  int
 }
 
 // A simulatedEdge queues the work for which it has no CPU.
@@ -41,7 +40,7 @@ func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
 		w.available = cmp.Or(w.available, 2)
 		e := &simulatedEdge{Shedder: New(Limits{CPU: w.target}, zap.NewNop()), workload: w, t: t}
 		e.Measure = func(time.Time) Utilization { return Utilization{} }
-		e.MeasureCPU, e.Audience, e.Expected = e.work, e.audience, w.expected
+		e.MeasureCPU, e.Audience = e.work, e.audience
 		go e.Run(t.Context())
 		<-time.After(6 * time.Second)
 		test(e)
@@ -122,7 +121,6 @@ func TestCrowdThatFitsIsAdmitted(t *testing.T) {
 	f("a class", workload{target: 95, viewer: 0.001}, 200, 0, 0)
 	f("a recorder's video wall", workload{target: 95, inputs: 1.2, viewer: 0.001}, 64, 0, 2*time.Second)
 	f("a busy machine", workload{target: 95, available: 0.1, viewer: 0.001, prebuffer: 5}, 50, 4*time.Second, 0)
-	f("an upgrade", workload{target: 95, viewer: 0.001, expected: 1800}, 1800, time.Second, 0)
 	f("switched off", workload{viewer: 0.001}, 5000, time.Second, 0)
 }
 

@@ -25,8 +25,6 @@ const (
 
 	// A sample that is starvedDelay late shows that the process cannot keep its own timeouts.
 	starvedDelay = 500 * time.Millisecond
-	// expectedTTL is how long the viewers of an old process take to move to this one.
-	expectedTTL = 15 * time.Second
 )
 
 // A Utilization is the process's use of each resource, as a percentage of what is available to it.
@@ -36,12 +34,11 @@ type Utilization struct{ Memory, Files float64 }
 type Limits struct{ CPU, Memory, Files int }
 
 // A Shedder paces new viewers by the remaining CPU, and refuses them while the node is short of memory or file
-// descriptors. Its functions and Expected may be set before Run.
+// descriptors. Its functions may be set before Run.
 type Shedder struct {
 	Measure    func(now time.Time) Utilization // called once a second
 	MeasureCPU func(now time.Time) CPUSample
 	Audience   func() Audience
-	Expected   int // viewers that were playing at the old process of an upgrade, and are known to fit
 
 	Viewers    Queue // a new viewer takes a token
 	Handshakes Queue // so does the connection of an unknown client
@@ -51,9 +48,9 @@ type Shedder struct {
 	state  atomic.Pointer[state]
 
 	// Used only by Run.
-	isOver                map[string]bool // by resource
-	history               history
-	startedAt, measuredAt time.Time
+	isOver     map[string]bool // by resource
+	history    history
+	measuredAt time.Time
 }
 
 // A state is the result of a sample.
@@ -84,8 +81,7 @@ func (ls *Shedder) SetLimits(l Limits) { ls.limits.Store(&l) }
 
 // Run samples resource usage until ctx is done.
 func (ls *Shedder) Run(ctx context.Context) {
-	ls.startedAt = time.Now()
-	ls.update(ls.startedAt)
+	ls.update(time.Now())
 	for proxy.Sleep(ctx, interval) {
 		ls.update(time.Now())
 	}
@@ -130,9 +126,6 @@ func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
 		return false
 	}
 	newcomers := h.newcomers(target / 100)
-	if latest.at.Sub(ls.startedAt) < expectedTTL {
-		newcomers = max(newcomers, ls.Expected-latest.audience.Viewers)
-	}
 	// Handshakes run ahead, since some clients open two connections, and some request no stream.
 	ls.Handshakes.refill(max(4*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
 	ls.Viewers.refill(newcomers)

@@ -141,7 +141,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 	n.admission, err = admission.New(admission.Config{
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
-		Streams: n.proxied, ExpectedViewers: n.expectedViewers(),
+		Streams: n.proxied, Handover: n.admissionHandover(),
 		Rules:       func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
 		FanoutDelay: func() time.Duration { return n.splitter.FanoutDelay() },    // likewise
 	})

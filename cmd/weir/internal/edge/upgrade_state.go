@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 	"time"
 
@@ -50,7 +49,7 @@ type upgradeHandoffState struct {
 	Playlists    renumber.Snapshot
 	Edges        edgeSet         // see unseenEdges
 	Links        []manifest.Link // in a cluster, Roster has them
-	Viewers      *int            // nil from a release that does not pace viewers
+	Playing      admission.Handover
 }
 
 // exportState returns the state for a new process. The admin API must be frozen.
@@ -60,7 +59,7 @@ func (n *Node) exportState(handoff *streamHandoffEndpoint) upgradeHandoffState {
 		Kicked: n.older.kickedPublishers(), OriginDrains: n.reloader.origins.Drains(),
 		LogLevel: n.reloader.changedLevel(), Unsaved: n.reloader.exportUnsaved(), StateFile: n.store.Path(),
 		SharedDrains: n.reloader.origins.SharedDrains(), Playlists: n.reloader.origins.PlaylistOffsets().Snapshot(),
-		Viewers: new(n.admission.ViewerCount()),
+		Playing: n.admission.Handover(),
 	}
 	if n.discovery != nil {
 		s.Found = n.discovery.snapshot()
@@ -164,13 +163,10 @@ func (n *Node) catchUp(ctx context.Context) {
 	}
 }
 
-// expectedViewers returns how many viewers may come from the old process. They are playing, and must not wait.
-func (n *Node) expectedViewers() int {
-	switch {
-	case n.handed.Viewers != nil:
-		return *n.handed.Viewers
-	case n.inherited.IsSuccessor():
-		return math.MaxInt32 / 4
+// admissionHandover returns nil unless this process is the result of an upgrade.
+func (n *Node) admissionHandover() *admission.Handover {
+	if !n.inherited.IsSuccessor() {
+		return nil
 	}
-	return 0
+	return &n.handed.Playing
 }
