@@ -13,7 +13,7 @@ import (
 const (
 	plainConnMemory = 24 << 10
 	tlsConnMemory   = 72 << 10
-	baseMemory      = 36 << 20
+	baseMemory      = 24 << 20
 )
 
 // connLimits are the limits on open connections. 0 means none.
@@ -36,7 +36,8 @@ func (o *Options) connLimits(files int, memory int64) connLimits {
 
 // A connLimiter limits the number of open connections, in total and per client.
 type connLimiter struct {
-	exempt *limitExemptAddrs
+	exempt        *limitExemptAddrs
+	hasFreeMemory func() bool // by measurement; may be nil
 
 	mu       sync.Mutex
 	limits   connLimits
@@ -56,11 +57,20 @@ func (c *connLimiter) configure(limits connLimits) {
 	c.limits = limits
 }
 
+// maxMemory returns the limit of c.memory. That is an estimate, and idle or HTTP/1 connections take half as much. c.mu
+// must be held.
+func (c *connLimiter) maxMemory() int64 {
+	if c.hasFreeMemory != nil && c.hasFreeMemory() {
+		return 2 * c.limits.memory
+	}
+	return c.limits.memory
+}
+
 // shortage returns why new viewers are refused, or "". That begins below the limit, so that they still get a response.
 func (c *connLimiter) shortage() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.limits.memory > 0 && c.memory >= c.limits.memory/5*4 {
+	if c.limits.memory > 0 && c.memory >= c.maxMemory()/5*4 {
 		return "no memory is left for more connections (-admission.connections)"
 	}
 	return ""
@@ -68,7 +78,7 @@ func (c *connLimiter) shortage() string {
 
 // isFull reports whether a new connection would exceed the total limits. c.mu must be held.
 func (c *connLimiter) isFull(hasPriority bool) bool {
-	total, memory := c.limits.total, c.limits.memory
+	total, memory := c.limits.total, c.maxMemory()
 	if hasPriority && c.limits.hasReserve {
 		total, memory = total+total/10, memory+memory/10
 	}

@@ -111,6 +111,7 @@ func New(cfg Config) (*Gate, error) {
 	g.connections = newConnLimiter(g.o.connLimits(host.OpenFileLimit(), host.Memory()), exempt)
 	g.slots = newSlotTable(&g.o, g.checkNewViewer)
 	g.shedder = newShedder(&cfg, g.slots)
+	g.connections.hasFreeMemory = g.shedder.HasFreeMemory
 	g.encoders, _ = lru.New[netip.Addr, struct{}](maxPrioritized) // fails only for size 0
 	g.checkers, _ = lru.New[netip.Addr, struct{}](maxPrioritized)
 	g.handshakeWaits, _ = lru.New[netip.Addr, time.Duration](maxPrioritized)

@@ -120,9 +120,11 @@ func TestEncoderOfWatchedStreamIsAdmitted(t *testing.T) {
 }
 
 func TestDefaultConnectionLimit(t *testing.T) {
+	hasFreeMemory := false
 	f := func(o Options, files int, memory, each int64, want [3]int) {
 		t.Helper()
 		c := newConnLimiter(o.connLimits(files, memory), nil)
+		c.hasFreeMemory = func() bool { return hasFreeMemory }
 		var got [3]int
 		for i, hasPriority := range []bool{false, true} {
 			for err := error(nil); err == nil; _, err = c.acquire(addr4(1), each, hasPriority) {
@@ -137,10 +139,12 @@ func TestDefaultConnectionLimit(t *testing.T) {
 				files, memory>>20, got, want)
 		}
 	}
-	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{1046, 1309, 1440})
-	f(Options{}, 1<<20, 128<<20, plainConnMemory, [3]int{3140, 3926, 4318})
+	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{1183, 1480, 1628})
+	f(Options{}, 1<<20, 128<<20, plainConnMemory, [3]int{3549, 4438, 4882})
 	f(Options{}, 1000, 0, tlsConnMemory, [3]int{800, 800, 880})
 	f(Options{Connections: 2000}, 1000, 128<<20, tlsConnMemory, [3]int{2000, 2000, 2000})
+	hasFreeMemory = true
+	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{2366, 2959, 3255})
 }
 
 func TestRefusalsForCapacityAreCountedFromZero(t *testing.T) {

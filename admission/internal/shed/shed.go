@@ -197,6 +197,9 @@ func (s *state) lateness(now time.Time) time.Duration {
 	return max(now.Sub(s.dueAt), 0)
 }
 
+// HasFreeMemory reports whether less than 60% of the memory is in use, or that is unknown.
+func (ls *Shedder) HasFreeMemory() bool { return ls.state.Load().Memory < 60 }
+
 // IsOutOfFiles reports whether half of the descriptors above their limit are in use too. Then even current viewers get
 // no new connection.
 func (ls *Shedder) IsOutOfFiles() bool {
