@@ -20,6 +20,10 @@ const (
 	maxDelay = 120 * time.Millisecond
 	// Below lightLoad, delays are not caused by viewers, and a refusal would not shorten them.
 	lightLoad = 0.1
+	// quickStartLoad is the fraction of the ceiling up to which history.quickStart applies.
+	quickStartLoad = 0.8
+	// availableFactor corrects CPUSample.Available, which also counts the waits of the runtime's own threads.
+	availableFactor = 1.4
 
 	// The fractions by which the audience may grow per shortWindow.
 	maxGrowth       = 2
@@ -154,7 +158,35 @@ func (h history) room(target float64) (room float64) {
 func (h history) newcomers(target float64) int {
 	unsettled := h.latest().audience.Viewers - h.settled()
 	room := int(math.Round(h.room(target)))
-	return max(min(room-unsettled, (room+2)/3), 0)
+	return max(min(room-unsettled, (room+2)/3), h.quickStart(target))
+}
+
+// ceiling returns the number of CPUs that the process may use, and will probably get.
+func (h history) ceiling(target float64) float64 {
+	var available float64
+	for _, s := range h {
+		available = max(available, s.cpu.Available)
+	}
+	return target * min(h.latest().cpu.Allowed, availableFactor*available)
+}
+
+// isFarFromFull reports whether a good part of the CPU has been left over, even with the starts of all newcomers.
+func (h history) isFarFromFull(target float64) bool {
+	return h.usage(longWindow) < quickStartLoad*h.ceiling(target)
+}
+
+// quickStart returns the number of newcomers for which the last interval has left CPU, if the edge is far from full. A
+// cheap viewer's start costs as much as ten seconds of its stream. The windows of room remember that after it is over,
+// and would leave the CPU idle while a crowd that fits runs out of time.
+func (h history) quickStart(target float64) int {
+	used := h.usage(interval)
+	spare := h.ceiling(target) - used
+	if spare <= 0 || !h.isFarFromFull(target) || h.delay(0) > maxDelay/2 {
+		return 0
+	}
+	load := max(used, h.usage(longWindow))
+	growth := min(h.ceiling(target)/load-1, maxGrowth)
+	return int(max(spare/maxViewerCost, growth*float64(h.settled())) / 3)
 }
 
 // spareHandshakes returns the number of handshakes to allow until the next sample, beyond those of the newcomers.

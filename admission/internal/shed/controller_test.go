@@ -118,6 +118,7 @@ func TestCrowdThatFitsIsAdmitted(t *testing.T) {
 	}
 	f("HLS", workload{target: 95, viewer: 0.001, prebuffer: 5}, 1200, 2*time.Second, burstTimeout*3/2)
 	f("radio", workload{target: 95, viewer: 0.0001}, 5000, time.Second, 4*time.Second)
+	f("cheap viewers with TLS", workload{target: 95, viewer: 0.0002, prebuffer: 10}, 3200, 0, burstTimeout)
 	f("a class", workload{target: 95, viewer: 0.001}, 200, 0, 0)
 	f("a recorder's video wall", workload{target: 95, inputs: 1.2, viewer: 0.001}, 64, 0, 2*time.Second)
 	f("a busy machine", workload{target: 95, available: 0.1, viewer: 0.001, prebuffer: 5}, 50, 4*time.Second, 0)

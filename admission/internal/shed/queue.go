@@ -5,13 +5,14 @@ import (
 	"context"
 	"math"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
 )
 
 const (
-	// burstTimeout is the longest wait in a Queue that is not draining. Many players give up after 10 s.
+	// burstTimeout is the longest wait in a Queue that is not promising. Many players give up after 10 s.
 	burstTimeout = 8 * time.Second
 	// standingTimeout replaces it in a standing queue, where a longer wait would only delay the refusal.
 	standingTimeout = 2 * interval
@@ -25,7 +26,8 @@ const (
 // A Queue hands out tokens in the order of arrival. Like CoDel (RFC 8289), it absorbs a burst, but keeps a standing
 // queue short.
 type Queue struct {
-	isFinal bool // a token admits the viewer, and does not just lead to another queue
+	isFinal       bool        // a token admits the viewer, and does not just lead to another queue
+	isFarFromFull atomic.Bool // the edge
 
 	mu         sync.Mutex
 	tokens     int
@@ -63,7 +65,7 @@ func (q *Queue) Await(ctx context.Context, waited time.Duration) bool {
 	served := q.served
 	q.mu.Unlock()
 
-	if timesOut(ctx, granted, timeout) && q.isFinal && q.isDraining(served) {
+	if timesOut(ctx, granted, timeout) && q.isPromising(served) {
 		timesOut(ctx, granted, timeout/2)
 	}
 
@@ -89,12 +91,12 @@ func timesOut(ctx context.Context, granted <-chan struct{}, timeout time.Duratio
 	return false
 }
 
-// isDraining reports whether the whole queue needs at most half as long again as it has taken since q.served had the
-// given value. The crowd then probably fits, and a longer wait is better than a refusal.
-func (q *Queue) isDraining(served int) bool {
+// isPromising reports whether the crowd probably fits, so that a longer wait is better than a refusal. It does if the
+// whole queue needs at most half as long again as it has taken since q.served had the given value.
+func (q *Queue) isPromising(served int) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return 2*q.waiting.Len() <= q.served-served
+	return q.isFarFromFull.Load() || q.isFinal && 2*q.waiting.Len() <= q.served-served
 }
 
 func (q *Queue) timeout() time.Duration {

@@ -126,6 +126,8 @@ func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
 		return false
 	}
 	newcomers := h.newcomers(target / 100)
+	ls.Viewers.isFarFromFull.Store(h.isFarFromFull(target / 100))
+	ls.Handshakes.isFarFromFull.Store(h.isFarFromFull(target / 100))
 	// Handshakes run ahead, since some clients open two connections, and some request no stream.
 	ls.Handshakes.refill(max(4*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
 	ls.Viewers.refill(newcomers)
