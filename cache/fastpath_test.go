@@ -158,6 +158,7 @@ func TestHitAllocations(t *testing.T) {
 		t.Errorf("%v allocations per hit on the fast path, want 0", n)
 	}
 	w, req := discardWriter{http.Header{}}, httptest.NewRequest("GET", "/a.ts", nil)
+	req = req.WithContext(proxy.WithViewer(req.Context(), p.Viewer)) // as the front does
 	if n := minAllocs(func() { r.ServeHTTP(w, req) }); n > 11 {
 		t.Errorf("%v allocations per hit through net/http, want at most 11", n)
 	}
