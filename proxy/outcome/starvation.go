@@ -58,7 +58,8 @@ func (m *symptomMonitor) countUnserved(r *Record) {
 	s.add(r)
 	s.last = time.Now()
 	hasValidLink := s.hasManifest && !kind.IsManifest() && v.Query == ""
-	s.isForAll = s.isForAll || !isDenial(r.Status) || hasValidLink
+	isFileDenied := hasValidLink && r.Reason == OriginStatus // the edge denies a player that drops its cookie
+	s.isForAll = s.isForAll || !isDenial(r.Status) || isFileDenied
 	s.hasManifest = false
 }
 

@@ -62,6 +62,10 @@ func TestPlayersWithoutMedia(t *testing.T) {
 		answer(r, "/live/i.m3u8", 200, 1)
 		answer(r, "/live/1.ts", 403, 1)
 	})
+	f("one player keeps no cookies", "", func(r *Recorder, _ int) {
+		answer(r, "/live/i.m3u8", 200, 1)
+		r.Add(refusal("/live/1.ts", 1, proxy.Unauthorized, nil))
+	})
 	f("another player gets media", "", func(r *Recorder, i int) {
 		answer(r, "/live/i.m3u8", 403, 1, 2)
 		serve(r, "/live/1.jpg", i%10/9)
