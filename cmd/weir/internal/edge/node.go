@@ -454,8 +454,6 @@ func (n *Node) name() string {
 // describe returns log fields for the version, every listener that is enabled, and the place of the state.
 func (n *Node) describe(c *Config) []zap.Field {
 	fields := []zap.Field{zap.String("version", c.Version), zap.Stringer("admin", n.Admin.Addr())}
-	fields = append(fields, zap.String("modes", strings.Join(c.modeChain(), ",")),
-		zap.String("dashboard", cmp.Or(n.dashboardURL(), "off")))
 	for _, l := range n.allListeners(c) {
 		if l.addr != nil {
 			fields = append(fields, zap.Stringer(l.proto, l.addr))
@@ -469,6 +467,8 @@ func (n *Node) describe(c *Config) []zap.Field {
 	if n.Peers != nil {
 		fields = append(fields, zap.String("gossip", c.cluster.Listen))
 	}
+	fields = append(fields, zap.String("modes", strings.Join(c.modeChain(), ",")),
+		zap.String("dashboard", cmp.Or(n.dashboardURL(), "off")))
 	return append(fields, zap.String("state", cmp.Or(n.store.Path(), "not kept")))
 }
 
