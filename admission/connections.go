@@ -57,11 +57,11 @@ func (c *connLimiter) configure(limits connLimits) {
 	c.limits = limits
 }
 
-// maxMemory returns the limit of c.memory. That is an estimate, and idle or HTTP/1 connections take half as much. c.mu
-// must be held.
+// maxMemory returns the limit of c.memory. That is an estimate, and idle or HTTP/1 connections take less. The margin
+// is small, because the measurement is a second old. c.mu must be held.
 func (c *connLimiter) maxMemory() int64 {
 	if c.hasFreeMemory != nil && c.hasFreeMemory() {
-		return 2 * c.limits.memory
+		return c.limits.memory + c.limits.memory/4
 	}
 	return c.limits.memory
 }

@@ -144,7 +144,7 @@ func TestDefaultConnectionLimit(t *testing.T) {
 	f(Options{}, 1000, 0, tlsConnMemory, [3]int{800, 800, 880})
 	f(Options{Connections: 2000}, 1000, 128<<20, tlsConnMemory, [3]int{2000, 2000, 2000})
 	hasFreeMemory = true
-	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{2366, 2959, 3255})
+	f(Options{}, 1<<20, 128<<20, tlsConnMemory, [3]int{1479, 1849, 2034})
 }
 
 func TestRefusalsForCapacityAreCountedFromZero(t *testing.T) {
