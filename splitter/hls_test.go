@@ -2,10 +2,12 @@ package splitter_test
 
 import (
 	"bytes"
+	"context"
 	"net/http"
 	"net/netip"
 	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -160,6 +162,37 @@ func TestOriginPlaylistTakesPrecedence(t *testing.T) {
 	}
 	if got := readBody(t, get(t, url+clockPath+"/index.m3u8?_HLS_msn=7")); got != "#EXTM3U of the origin" {
 		t.Errorf("blocking reload: got %q, want the origin's playlist", got)
+	}
+}
+
+func TestShortURLWaitsForAFeedThatIsOpening(t *testing.T) {
+	for path, want := range map[string]int{clockPath: http.StatusFound, "/missing": http.StatusNotFound} {
+		synctest.Test(t, func(t *testing.T) {
+			camera := newPipeCamera(t)
+			dial := camera.DialFunc
+			camera.DialFunc = func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+				<-time.After(time.Second)
+				if w.Path != clockPath {
+					return nil, &proxy.Refusal{Reason: proxy.NotFound}
+				}
+				return dial(ctx, w)
+			}
+			e := startPipeEdge(t, edgeOptions(), camera)
+			e.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+			var wg sync.WaitGroup
+			for range 2 {
+				wg.Go(func() {
+					res, err := e.client.Get("http://edge" + path + ".m3u8")
+					proxytest.Must(t, err)
+					res.Body.Close()
+					if res.StatusCode != want {
+						t.Errorf("%s: got %s, want %d", path, res.Status, want)
+					}
+				})
+				synctest.Wait()
+			}
+			wg.Wait()
+		})
 	}
 }
 

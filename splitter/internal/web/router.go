@@ -309,10 +309,10 @@ func (s *Router) isLive(ctx context.Context, r *http.Request, route proxy.Route)
 }
 
 // IsKnown reports whether path is a configured source or channel, a running feed, a published stream or a VOD asset. It
-// contacts no origin.
+// contacts no origin. A feed that has not opened shows only that another viewer has requested the path.
 func (s *Router) IsKnown(path string) bool {
 	isAsset := s.cfg.IsVOD(path+"/") && !strings.Contains(path[strings.LastIndexByte(path, '/'):], ".")
 	isConfigured := isAsset || s.cfg.Feeds.IsSource(path) || slices.Contains(s.cfg.Channels, path)
-	isRunning := slices.ContainsFunc(s.cfg.Feeds.AtPath(path), func(f *live.Feed) bool { return !f.IsResponse() })
-	return isConfigured || isRunning || s.cfg.Feeds.HasPublisher(path)
+	hasPlayed := func(f *live.Feed) bool { return f.IsOpen() && !f.IsResponse() }
+	return isConfigured || slices.ContainsFunc(s.cfg.Feeds.AtPath(path), hasPlayed) || s.cfg.Feeds.HasPublisher(path)
 }
