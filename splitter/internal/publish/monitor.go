@@ -42,9 +42,13 @@ func (m *monitor) close() {
 	defer m.mu.Unlock()
 	m.timer.Stop()
 	m.timer = nil
-	if m.withdraw != nil {
-		m.withdraw()
+	if m.withdraw == nil {
+		return
 	}
+	if m.hasEnded() {
+		time.AfterFunc(endTTL, m.hub.directory.Announce(endKey(m.input.StreamKey), 0))
+	}
+	m.withdraw()
 }
 
 // announce replaces the publisher's offer with its current one.

@@ -51,6 +51,24 @@ func (o offer) rank() uint64 { return o.tier()<<idBits | uint64(o.id) }
 // announcementKey returns the key under which edges announce their publisher of a path in a role.
 func announcementKey(path string, role stream.Role) string { return string(role) + ":" + path }
 
+// endTTL is how long an edge announces that an encoder has ended its stream on purpose.
+const endTTL = 10 * gossipDelay
+
+// endKey returns the key of that announcement for a publisher's input. Older edges neither send nor read it.
+func endKey(input live.StreamKey) string { return "ended:" + input.ID() }
+
+// hasEnded reports whether the encoder behind a lost input is known to have ended its stream on purpose.
+func (h *Hub) hasEnded(in *input) bool {
+	switch {
+	case in.offer.edge != "":
+		return len(h.directory.Holders(endKey(in.key))) > 0
+	case in.isMember():
+		member := h.Feeds.Active(in.key)
+		return member != nil && member.IsOver()
+	}
+	return in.offer.local.hasEnded()
+}
+
 // offers returns the publishers of a path in the whole cluster, the best first.
 func (h *Hub) offers(path string) (all []offer) {
 	for _, s := range h.sessionsAt(path) {

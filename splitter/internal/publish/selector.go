@@ -64,6 +64,7 @@ type selector struct {
 	relay     relay
 	current   *input    // what viewers see, or nil
 	next      *input    // replaces current at its next keyframe; may be nil
+	previous  *input    // the last one that has disconnected; may be nil
 	lost      uint64    // the lost packets of current, when they were last passed on
 	awaySince time.Time // when the feed was left without media; zero while it has some
 }
@@ -156,6 +157,9 @@ func (s *selector) open(ctx context.Context, k live.StreamKey, o offer, now time
 func (s *selector) step(now time.Time) error {
 	if c := s.current; c != nil && c.feed != s.relay.from {
 		s.lose()
+	}
+	if s.current == nil && s.previous != nil && s.hub.hasEnded(s.previous) { // gossip arrives after the disconnect
+		s.feed.SetOver(true)
 	}
 	next, mismatch := s.choose(now)
 	if next != nil && next != s.next {
@@ -329,7 +333,7 @@ func (s *selector) leave() {
 
 // lose leaves the current input, which has disconnected. Viewers stay connected.
 func (s *selector) lose() {
-	s.feed.SetOver(s.current.offer.local.hasEnded())
+	s.previous = s.current
 	s.leave()
 	s.feed.Flow.SourceLost()
 	s.reportLoss(errDisconnected)

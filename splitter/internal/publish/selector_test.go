@@ -2,14 +2,17 @@ package publish_test
 
 import (
 	"context"
+	"io"
 	"testing"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
+	"weir/proxy/stream"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/publish"
 )
 
 // withLadder is withNode, with the members /live/hi and /live/lo in the ladder /live/abr.
@@ -20,6 +23,24 @@ func withLadder(t *testing.T, test func(t *testing.T, n *node)) {
 		n.Feeds.SetLadderRules(rules)
 		test(t, n)
 	})
+}
+
+func TestLadderIsOverWithItsMembers(t *testing.T) {
+	for result, want := range map[error]bool{io.EOF: true, publish.ErrEnded: false} {
+		withLadder(t, func(t *testing.T, n *node) {
+			encoders := []*encoder{n.publish("/live/hi", 'h'), n.publish("/live/lo", 'l')}
+			v := n.watch("/live/abr")
+			wait(time.Second)
+			for _, e := range encoders {
+				e.result = result
+				e.kill()
+			}
+			wait(reconnect - time.Second)
+			if status := v.feed.Progress.Status(); (status.State == stream.Failed) != want {
+				t.Errorf("after %q, the ladder is %s", result, status.Label())
+			}
+		})
+	}
 }
 
 func TestOnlyAStableInputReturnsAndAtAKeyframe(t *testing.T) {
