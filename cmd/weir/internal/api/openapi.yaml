@@ -833,7 +833,9 @@ components:
             tracks: &tracks {type: array, items: {$ref: "#/components/schemas/Track"}}
             title: {type: string, description: The now-playing title.}
             viewers: {type: integer, description: Includes edges that pull from this one.}
-            in_bits_per_second: {<<: *count, description: The mean of the last 5 to 10 s.}
+            in_bits_per_second:
+              <<: *count
+              description: The mean of the last 5 to 10 s. For a cached stream, the highest rate to one viewer.
             out_bits_per_second: {<<: *count, description: "To all viewers. 0 if its metrics have the label (other)."}
             uptime_s: {<<: *count, description: Since media last began to arrive.}
             reconnects: {type: integer, description: Since the pull started.}
