@@ -20,6 +20,7 @@ import (
 	"weir/proxy/forward"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
+	"weir/proxy/stream"
 	"weir/proxy/uplink"
 )
 
@@ -59,6 +60,7 @@ type fillResult struct {
 	denial     sharing.Denial
 	needsQuery bool          // see objectMetadata.NeedsQuery
 	isFailure  bool          // see sharing.IsFailure
+	isOver     bool          // see stream.EventOverHeader
 	retryAfter time.Duration // see throttleDelay
 
 	isForLeader   bool      // the response says nothing about other viewers
@@ -175,6 +177,7 @@ func (f *cacheFill) run() {
 		f.result.cookies = res.Header["Set-Cookie"]
 	}
 	f.result.retryAfter = throttleDelay(res)
+	f.result.isOver = res.Header[stream.EventOverHeader] != nil
 	t := &fillResponse{
 		cacheFill: f, ctx: ctx, res: res, body: idle.Wrap(res.Body), idle: idle, requestTime: requested,
 		responseTime: time.Now(),

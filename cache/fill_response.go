@@ -41,10 +41,10 @@ type fillResponse struct {
 
 // handle dispatches on the status code, and finishes the fill.
 func (t *fillResponse) handle() {
+	t.c.streams.NoteResponse(t.request.Path, t.res)
 	code := t.res.StatusCode
 	switch {
 	case code == http.StatusNotModified && t.stale != nil:
-		t.c.streams.NoteUnchanged(t.request.Path)
 		t.handleNotModified()
 	case code == http.StatusNotModified, code < 200:
 		t.failOrServeStale(&proxy.Refusal{

@@ -18,6 +18,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/store"
 	"weir/proxy/proxytest"
+	"weir/proxy/stream"
 )
 
 // playlistExpiry is the age at which a liveOrigin playlist is stale.
@@ -297,6 +298,28 @@ func lowLatencyOrigin(parts *atomic.Int64, wake *sync.Cond) http.HandlerFunc {
 				fmt.Fprintf(w, "#EXTINF:2,\nseg%d.mp4\n", n/4+1)
 			}
 		}
+	}
+}
+
+func TestAllWaitersLearnThatAnEventIsOver(t *testing.T) {
+	for _, mark := range [][]string{nil, {"1"}} {
+		forEachPlayer(t, func(t bubble) {
+			r := startCache(t, func(w http.ResponseWriter, _ *http.Request) {
+				<-time.After(time.Second)
+				w.Header()[stream.EventOverHeader] = mark
+				w.Header().Set("Cache-Control", "no-store")
+				w.WriteHeader(http.StatusServiceUnavailable)
+			})
+			var wg sync.WaitGroup
+			for range 3 {
+				wg.Go(func() {
+					if got := r.get("/live/ll.m3u8?_HLS_msn=2").Header[stream.EventOverHeader]; len(got) != len(mark) {
+						t.Errorf("the header is %q, want %q", got, mark)
+					}
+				})
+			}
+			wg.Wait()
+		})
 	}
 }
 

@@ -20,6 +20,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/optional"
 	"weir/proxy/search"
+	"weir/proxy/stream"
 )
 
 // A viewerRequest holds the state of one HTTP request while the cache serves it.
@@ -342,6 +343,9 @@ func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.
 			closeBody(res)
 		// The origin is failing. Proxying each waiting viewer separately would add to its load.
 		case f.result.isFailure && !a.HasUnknown:
+			if f.result.isOver {
+				v.w.Header().Set(stream.EventOverHeader, "1")
+			}
 			v.fail(&proxy.Refusal{
 				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
 				RetryAfter: max(f.result.retryAfter, time.Second),

@@ -3,6 +3,7 @@ package splitter_test
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -80,6 +81,12 @@ func (e pipeEdge) dialRTSP(t *testing.T, path string) net.Conn {
 
 // record returns the connection of an RTSP publisher. The caller sends the packets, and closes it.
 func (e pipeEdge) record(t *testing.T, path, description string) net.Conn {
+	conn, _ := e.recordSession(t, path, description)
+	return conn
+}
+
+// recordSession is record for a publisher that can send TEARDOWN.
+func (e pipeEdge) recordSession(t *testing.T, path, description string) (_ net.Conn, teardown func()) {
 	c := e.startRTSP(t, path, &wire.Request{Method: "ANNOUNCE", Body: []byte(description)})
 	p := proxytest.NewPlayer(t, c, "rtsp://edge"+path)
 	edgetest.Announce(p, description)
@@ -89,7 +96,9 @@ func (e pipeEdge) record(t *testing.T, path, description string) net.Conn {
 	p.Request(200, "RECORD", "")
 	proxytest.Must(t, p.Conn.SetDeadline(time.Time{}))
 	go io.Copy(io.Discard, p.Conn) //nolint:errcheck // it ends with the connection
-	return p.Conn
+	return p.Conn, func() {
+		fmt.Fprintf(p.Conn, "TEARDOWN rtsp://edge%s RTSP/1.0\r\nCSeq: 9\r\nSession: %s\r\n\r\n", path, p.Session)
+	}
 }
 
 // startRTSP returns a connection on which the caller sends the given request first.

@@ -71,9 +71,7 @@ func (x *exchange) isReadable() bool {
 // has buffered. Unless needsText is set, a playlist of unknown length is not waited for. If timeout is not zero, a read
 // that blocks for that long fails.
 func (hr *httpRouter) readManifest(x *exchange, needsText bool, timeout time.Duration) (text []byte, err error) {
-	if x.res.StatusCode == http.StatusNotModified {
-		hr.uplink.Streams.NoteUnchanged(x.req.URL.Path)
-	}
+	hr.uplink.Streams.NoteResponse(x.req.URL.Path, x.res)
 	if !hr.mayHaveManifest(x) {
 		return nil, nil
 	}

@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"maps"
+	"net/http"
 	"time"
 
 	"weir/proxy/stream"
@@ -74,11 +75,20 @@ func (x *Index) follow(m *entry, l *listing) {
 	p.meter.Observe(stream.Arrival{Position: p.listed, At: p.readAt, Jitter: 2 * p.Target})
 }
 
-// NoteUnchanged records that a request for a path has got 304.
-func (x *Index) NoteUnchanged(name string) {
+// NoteResponse records what the header of a response says about the manifest at a path: that it is unchanged, or that
+// its event is over, so that it is not expected to advance.
+func (x *Index) NoteResponse(name string, res *http.Response) {
+	isOver := res.Header[stream.EventOverHeader] != nil
+	if !isOver && res.StatusCode != http.StatusNotModified {
+		return
+	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.progressOf(name).confirm()
+	p := x.progressOf(name)
+	p.confirm()
+	if p != nil && isOver {
+		p.Since, p.meter = p.readAt, stream.Meter{}
+	}
 }
 
 // NoteGone records that the origin has not found a manifest that a player has requested.

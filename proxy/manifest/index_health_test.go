@@ -2,11 +2,13 @@ package manifest_test
 
 import (
 	"fmt"
+	"net/http"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/proxy/manifest"
+	"weir/proxy/stream"
 )
 
 const mpd = `<MPD type="dynamic" availabilityStartTime="2000-01-01T00:00:00Z"><Period start="PT0S"><AdaptationSet>
@@ -63,7 +65,20 @@ func TestHealth(t *testing.T) {
 	f("the same timeline", "frozen", func(x *manifest.Index, _ time.Duration) {
 		x.Add("/live/index.mpd", fmt.Appendf(nil, mpd, `><SegmentTimeline><S t="0" d="4" r="4"/></SegmentTimeline>`))
 	})
-	f("304", "frozen", func(x *manifest.Index, _ time.Duration) { x.NoteUnchanged(name) })
+	f("304", "frozen", func(x *manifest.Index, _ time.Duration) {
+		x.NoteResponse(name, &http.Response{StatusCode: 304})
+	})
+	over := &http.Response{StatusCode: 200, Header: http.Header{stream.EventOverHeader: {"1"}}}
+	f("an upper tier waits for another encoder", "", func(x *manifest.Index, _ time.Duration) {
+		x.NoteResponse(name, over)
+		x.Add(name, listedUntil(start))
+	})
+	f("that encoder freezes", "frozen", func(x *manifest.Index, age time.Duration) {
+		if age < start+30*time.Second {
+			x.NoteResponse(name, over)
+		}
+		x.Add(name, listedUntil(start))
+	})
 	f("an event that ends", "", func(x *manifest.Index, _ time.Duration) {
 		x.Add(name, append(listedUntil(start), "#EXT-X-ENDLIST\n"...))
 	})

@@ -60,9 +60,6 @@ type AdmissionError string
 // Error returns the cause of the refusal.
 func (e AdmissionError) Error() string { return string(e) }
 
-// ErrEventOver is the cause of a refusal after an encoder has ended its stream, which is no failure.
-var ErrEventOver = errors.New("the encoder has ended the stream")
-
 // A Record describes a request or a session.
 type Record struct {
 	Start    time.Time
@@ -79,6 +76,7 @@ type Record struct {
 	Cache   CacheResult    // empty if the cache was not involved
 	Refusal *proxy.Refusal // nil unless the edge has sent one
 	Reason  proxy.Reason   // why the client was not served in full; classify completes it
+	isOver  bool           // the response is a server error with stream.EventOverHeader
 
 	// These are set by the Recorder.
 	isOpen   bool // see Recorder.Begin
@@ -133,7 +131,7 @@ func (r *Record) sendTime() time.Duration {
 }
 
 func (r *Record) resultOfReason() Result {
-	if r.Refusal != nil && errors.Is(r.Refusal.Err, ErrEventOver) {
+	if r.isOver {
 		return Canceled
 	}
 	if r.isAtLimit() {

@@ -13,6 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/stream"
 )
 
 // newRecorder returns a Recorder for which a stream is a folder, and only client 1 has played one.
@@ -67,6 +68,17 @@ func TestResults(t *testing.T) {
 	heldBack := refusal("/a", 1, proxy.OriginDown, nil)
 	heldBack.SetResponse(200, nil)
 	wantInLine(t, heldBack, `"result":"served","request_id"`)
+}
+
+func TestErrorAfterAnEventIsNoFailure(t *testing.T) {
+	for name, want := range map[string]Result{stream.EventOverHeader: Canceled, "Retry-After": Failed} {
+		rec := NewRecord(proxytest.NewViewer("http", "/a", 1))
+		rec.SetFastResponse(&proxy.FastResponse{
+			Header:  []byte("HTTP/1.1 503 \r\n" + name + ": 1\r\n\r\n"),
+			Refusal: &proxy.Refusal{Reason: proxy.OriginDown},
+		})
+		wantInLine(t, &rec, `"result":"`+string(want))
+	}
 }
 
 // A new reason with a server error needs a hint, or its requests would count as the client's fault.

@@ -6,12 +6,14 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/stream"
 )
 
 // SetResponse records the header of an HTTP response. It forgets a refusal that a mode has held back, in favor of
 // another mode's response.
 func (r *Record) SetResponse(status int, h http.Header) {
 	r.Status = status
+	r.isOver = status >= http.StatusInternalServerError && h[stream.EventOverHeader] != nil
 	if members := h["Cache-Status"]; len(members) > 0 {
 		r.Cache = cacheResult(members[len(members)-1])
 	}
@@ -47,6 +49,7 @@ func cacheResult(status string) CacheResult {
 func (r *Record) SetFastResponse(res *proxy.FastResponse) {
 	code := res.Header[len("HTTP/1.1 "):]
 	r.Status, r.Refusal = int(code[0]-'0')*100+int(code[1]-'0')*10+int(code[2]-'0'), res.Refusal
+	r.isOver = r.Status >= http.StatusInternalServerError && bytes.Contains(res.Header, []byte(stream.EventOverHeader))
 	if !bytes.Contains(res.Header, []byte("\nCache-Status: ")) {
 		return
 	}

@@ -2,6 +2,7 @@ package outcome
 
 import (
 	"fmt"
+	"net/http"
 	"path"
 	"strings"
 	"testing"
@@ -10,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/stream"
 )
 
 // Clients 1 and 2 are players, and lose their slots after 30 s. An alert comes after 15 s, and stays until media is
@@ -78,7 +80,10 @@ func TestPlayersWithoutMedia(t *testing.T) {
 		}
 	})
 	f("an encoder ends its event", "", func(r *Recorder, _ int) {
-		r.Add(refusal("/live/i.m3u8", 1, proxy.OriginDown, ErrEventOver))
+		for _, rec := range []*Record{refusal("/live/i.m3u8", 1, proxy.OriginDown, nil), response("/live/i.m3u8", 503)} {
+			rec.SetResponse(rec.Status, http.Header{stream.EventOverHeader: {"1"}})
+			r.Add(rec)
+		}
 	})
 	scanned := f("a scanner", "", func(r *Recorder, i int) {
 		answer(r, fmt.Sprintf("/live/%d.ts", i), 404, 3)

@@ -19,6 +19,10 @@ const (
 	lossyIntervals = 3
 )
 
+// EventOverHeader marks the manifests and the errors of a stream that its encoder has ended on purpose. While the edge
+// waits for another encoder, they would otherwise look like an outage, also to a lower tier.
+const EventOverHeader = "Weir-Event-Over"
+
 // Reception says whether the media of a stream arrives whole and on time.
 type Reception struct {
 	Lag       float64 `json:"lag_s,omitempty"`      // how far it has fallen behind real time

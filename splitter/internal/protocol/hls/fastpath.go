@@ -14,6 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/optional"
+	"weir/proxy/stream"
 	"weir/splitter/hls"
 	"weir/splitter/internal/web"
 )
@@ -87,6 +88,9 @@ func (r *fastResponse) wait(ctx context.Context) {
 	} else {
 		e := r.out.gzip.encodeFor(a, r.name, r.acceptEncoding, r.uriQuery)
 		r.Header, r.Body = appendHeader(r.Header, &e), e.Pieces
+	}
+	if err == nil && r.out.feed.IsOver() && isPlaylist(r.name) {
+		r.Header = append(bytes.TrimSuffix(r.Header, []byte("\r\n")), stream.EventOverHeader+": 1\r\n\r\n"...)
 	}
 	if r.isHead {
 		r.Body = nil

@@ -20,7 +20,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
-	"weir/proxy/outcome"
+	"weir/proxy/stream"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"
@@ -241,6 +241,9 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 		return
 	}
 	a, err := respond(w, r, out, name)
+	if f.IsOver() && isPlaylist(name) { // caches would keep the header of a segment
+		w.Header().Set(stream.EventOverHeader, "1")
+	}
 	if v.Peer && !isAbandoned(r.Context(), err) {
 		w.Header().Set(continuityHeader, out.continuity().String())
 	}
@@ -329,6 +332,9 @@ func writeResponse(w http.ResponseWriter, r *http.Request, a encodedResponse) in
 // refuse writes an error with the status code that players expect (draft-pantos-hls-rfc8216bis §6.2.5.2).
 func (s *server) refuse(w http.ResponseWriter, f *live.Feed, err error) {
 	w.Header().Set("Access-Control-Allow-Origin", "*")
+	if f.IsOver() {
+		w.Header().Set(stream.EventOverHeader, "1")
+	}
 	refusal := (*proxy.Refusal)(nil)
 	switch {
 	case errors.As(err, &refusal):
@@ -346,8 +352,6 @@ func (s *server) refuse(w http.ResponseWriter, f *live.Feed, err error) {
 		refusal = &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 	case errors.Is(err, hls.ErrTimeout) && f.State() == live.Up:
 		refusal = &proxy.Refusal{Reason: proxy.MediaNotReady, RetryAfter: time.Second, Detail: err.Error(), Err: err}
-	case f.IsOver():
-		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: outcome.ErrEventOver}
 	default:
 		refusal = &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Err: err}
 	}
