@@ -6,6 +6,8 @@ import (
 	"net/textproto"
 	"slices"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 )
 
 // hopByHop lists the headers that are hop-by-hop even if Connection does not name them (RFC 9110 §7.6.1).
@@ -32,7 +34,7 @@ func removeHopByHop(h http.Header) {
 			}
 		}
 	}
-	trailers := hasToken(h["Te"], "trailers")
+	trailers := httpguts.HeaderValuesContainsToken(h["Te"], "trailers")
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return slices.Contains(hopByHop, name) })
 	if trailers {
 		h["Te"] = []string{"trailers"}
@@ -50,7 +52,7 @@ func isDroppable(name string) bool {
 // upgradeOf returns the protocol that a message upgrades to, or "". It ignores upgrades to HTTP or TLS, as RFC 9110
 // §7.8 allows, because requests inside them would bypass admission control.
 func upgradeOf(h http.Header) string {
-	if !hasToken(h["Connection"], "upgrade") {
+	if !httpguts.HeaderValuesContainsToken(h["Connection"], "upgrade") {
 		return ""
 	}
 	up := h.Get("Upgrade")
@@ -64,15 +66,3 @@ func upgradeOf(h http.Header) string {
 }
 
 func isUnprintable(r rune) bool { return r < ' ' || r > '~' }
-
-// hasToken reports whether a comma-separated header contains token, ignoring case.
-func hasToken(lines []string, token string) bool {
-	for _, line := range lines {
-		for member := range strings.SplitSeq(line, ",") {
-			if strings.EqualFold(textproto.TrimString(member), token) {
-				return true
-			}
-		}
-	}
-	return false
-}
