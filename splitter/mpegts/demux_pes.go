@@ -226,19 +226,14 @@ func parsePES(b []byte) (h pesHeader, payload []byte) {
 		return h, nil
 	}
 	if b[7]&0x80 != 0 && b[8] >= 5 {
-		h = pesHeader{readTimestamp(b[9:]), readTimestamp(b[9:]), true}
+		h = pesHeader{codec.PESTimestamp(b[9:]), codec.PESTimestamp(b[9:]), true}
 	}
 	if b[7]>>6 == 3 && b[8] >= 10 {
-		if lag := ptsDiff(h.pts, readTimestamp(b[14:])); lag > 0 && lag < maxPTSJump {
+		if lag := ptsDiff(h.pts, codec.PESTimestamp(b[14:])); lag > 0 && lag < maxPTSJump {
 			h.dts -= lag
 		}
 	}
 	return h, b[9+int(b[8]):]
-}
-
-// readTimestamp decodes a 33-bit PTS or DTS field.
-func readTimestamp(b []byte) int64 {
-	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
 }
 
 // ptsDiff returns a minus b for 33-bit timestamps, allowing for wraparound.

@@ -15,3 +15,8 @@ func TSPayload(p []byte) []byte {
 	}
 	return data[min(1+int(data[0]), len(data)):]
 }
+
+// PESTimestamp decodes a 33-bit PTS or DTS field (ISO 13818-1 §2.4.3.7).
+func PESTimestamp(b []byte) int64 {
+	return int64(b[0]>>1&7)<<30 | int64(b[1])<<22 | int64(b[2]>>1)<<15 | int64(b[3])<<7 | int64(b[4]>>1)
+}

@@ -36,7 +36,7 @@ func parsePESID(p []byte) (id pesID, ok bool) {
 	if len(b) < 14 || string(b[:3]) != "\x00\x00\x01" || b[7]&0x80 == 0 {
 		return id, false
 	}
-	id.pts = uint32(b[9]>>1)<<30 | uint32(b[10])<<22 | uint32(b[11]>>1)<<15 | uint32(b[12])<<7 | uint32(b[13]>>1)
+	id.pts = uint32(codec.PESTimestamp(b[9:]))
 	b = b[min(9+int(b[8]), len(b)):]
 	id.checksum = crc32.ChecksumIEEE(b[:min(len(b), 128)]) // fewer bytes than a PCR leaves room for
 	return id, true

@@ -308,8 +308,7 @@ func parsePESStart(p []byte) (pts int64, streamID byte, hasPTS bool) {
 	if !codec.TSStartsUnit(p) || len(b) < 14 || string(b[:3]) != "\x00\x00\x01" {
 		return 0, 0, false
 	}
-	pts = int64(b[9]>>1&7)<<30 | int64(b[10])<<22 | int64(b[11]>>1)<<15 | int64(b[12])<<7 | int64(b[13]>>1)
-	return pts, b[3], b[7]&0x80 != 0
+	return codec.PESTimestamp(b[9:]), b[3], b[7]&0x80 != 0
 }
 
 // Close implements live.Source.
