@@ -1,9 +1,9 @@
 package hls
 
 import (
-	"math"
 	"time"
 
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/mp4"
 )
 
@@ -76,13 +76,7 @@ func (r *rates) countFrames(g *segment, frames int) {
 }
 
 // frameRate returns the frames per second for an average frame duration.
-func frameRate(average time.Duration) float64 {
-	rate := 1 / average.Seconds()
-	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 { // keep 29.97 distinct from 30
-		return whole
-	}
-	return rate
-}
+func frameRate(average time.Duration) float64 { return codec.RoundFrameRate(1 / average.Seconds()) }
 
 // restoreRates measures the segments of another process, given the peak of their muxed tracks and their frame rate.
 func (m *Muxer) restoreRates(peak int64, frameRate float64) {

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"math"
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h265"
@@ -73,4 +74,12 @@ func PixelAspect(avc *h264.SPS, hevc *h265.SPS) (horizontal, vertical int, ok bo
 		ratio = pixelAspects[idc]
 	}
 	return int(ratio[0]), int(ratio[1]), ratio[0] != 0 && ratio[1] != 0 && ratio[0] != ratio[1]
+}
+
+// RoundFrameRate rounds a rate such as 24.999 to an integer. It leaves 29.97 as it is.
+func RoundFrameRate(rate float64) float64 {
+	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 {
+		return whole
+	}
+	return rate
 }

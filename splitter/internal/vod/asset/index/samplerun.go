@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
+	"weir/splitter/internal/format/codec"
 )
 
 // A SampleRun is a sequence of consecutive samples of one track, with the DTS of the first in ticks.
@@ -57,7 +58,7 @@ func (s *SampleRun) EndPTS() (end int64) {
 
 // FrameRate returns the number of samples per second, given the timescale.
 func (s *SampleRun) FrameRate(timescale int) float64 {
-	return RoundFrameRate(float64(len(s.Samples)) / rtp.Duration(max(s.EndDTS()-s.DTS, 1), timescale).Seconds())
+	return codec.RoundFrameRate(float64(len(s.Samples)) / rtp.Duration(max(s.EndDTS()-s.DTS, 1), timescale).Seconds())
 }
 
 // Bitrate returns the bits per second of the samples in a segment, given the timescale.
@@ -141,12 +142,4 @@ type Demuxer interface {
 	// Demux returns the samples of each track in source segment p, with edit lists applied. near is the segment's
 	// approximate source timestamp, or 0 if unknown. It is used to resolve timestamp wraparound.
 	Demux(p *FileRange, near time.Duration) ([]SampleRun, error)
-}
-
-// RoundFrameRate rounds a rate such as 24.999 to an integer. It leaves 29.97 as it is.
-func RoundFrameRate(rate float64) float64 {
-	if whole := math.Round(rate); math.Abs(rate-whole) < whole/2000 {
-		return whole
-	}
-	return rate
 }

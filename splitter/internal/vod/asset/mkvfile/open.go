@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset/index"
@@ -52,7 +53,7 @@ func Open(a *index.Builder, s *index.Source) error {
 	a.Keyed = r.ptsDelay == 0 && isKeyed                           // the index does not say whether a GOP is open
 	a.Loop = r.cuts[len(r.cuts)-1].time - start + time.Millisecond // covers rounding
 	if lead := &r.tracks[0]; !lead.IsAudio() {
-		a.Rate = index.RoundFrameRate(1 / frameInterval(head[lead.source]).Seconds())
+		a.Rate = codec.RoundFrameRate(1 / frameInterval(head[lead.source]).Seconds())
 	}
 	if file.IsTruncated {
 		a.Tracks[0].Warnings.Add(index.TruncationWarning)

@@ -9,6 +9,7 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/vod/asset/index"
 )
 
@@ -80,7 +81,7 @@ func openFragmented(a *index.Builder, s *boxScanner, moovEnd int64, m *bmff.Movi
 	}
 	setStart(a, selected, head.firstPTS)
 	if lead := &head.tracks[0]; !a.Tracks[0].IsAudio() && lead.ticks > 0 {
-		a.Rate = index.RoundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.Tracks[0].ClockRate).Seconds())
+		a.Rate = codec.RoundFrameRate(float64(lead.samples) / rtp.Duration(lead.ticks, a.Tracks[0].ClockRate).Seconds())
 	}
 	a.Reader, a.Weight = r, int64(64*len(r.points))
 	for _, t := range r.moovTables {

@@ -75,7 +75,7 @@ func readTrack(a *index.Builder, s *boxScanner, trak *selectedTrak, of *index.Tr
 	t.silence = of.Silence
 	if trak.Kind == media.Video && t.to > 1 {
 		last, _ := t.dts(t.to - 1)
-		a.Rate = index.RoundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.ClockRate).Seconds())
+		a.Rate = codec.RoundFrameRate(float64(t.to-1) / rtp.Duration(max(last, 1), of.ClockRate).Seconds())
 		if a.Dependent, err = t.hasFalseKeyframes(s, of); err != nil {
 			return nil, err
 		}
