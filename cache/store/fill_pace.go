@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"maps"
 	"time"
 )
 
@@ -80,11 +81,7 @@ func (b *Fill) dropSlowFollowers(m *BaseMetadata) {
 	if _, last := b.followerOffsets(); b.pos-last >= lead {
 		return
 	}
-	for r := range b.o.readers.followers {
-		if b.pos-r.off >= lead {
-			delete(b.o.readers.followers, r)
-		}
-	}
+	maps.DeleteFunc(b.o.readers.followers, func(r *Reader, _ struct{}) bool { return b.pos-r.off >= lead })
 }
 
 // isOrphaned reports whether the fill has had no readers for too long, and its object either cannot be reused or may

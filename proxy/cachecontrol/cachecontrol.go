@@ -3,6 +3,7 @@ package cachecontrol
 
 import (
 	"bytes"
+	"maps"
 	"net/http"
 	"strings"
 	"time"
@@ -47,11 +48,7 @@ func MayBePersonalEncoded(lines []byte) bool {
 // MarkPrivate restricts a response to the client's own cache (RFC 9111 §5.2.2.7). It does not write to the slices of
 // h, which a cached object may share.
 func MarkPrivate(h http.Header) {
-	for name := range h {
-		if IsForSharedCaches(name) {
-			delete(h, name)
-		}
-	}
+	maps.DeleteFunc(h, func(name string, _ []string) bool { return IsForSharedCaches(name) })
 	h["Cache-Control"] = []string{string(appendPrivate(nil, []byte(strings.Join(h["Cache-Control"], ","))))}
 }
 

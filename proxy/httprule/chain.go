@@ -64,12 +64,7 @@ func (c Chain) SetsCacheControl() bool {
 
 // replaces reports whether a rule sets or hides the header with the given canonical name.
 func (c Chain) replaces(name string) bool {
-	for _, r := range c {
-		if r.replaces(name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(c, func(r *Rule) bool { return r.replaces(name) })
 }
 
 // Describe returns the options of the first rule as text: those that apply, and those that later rules override.

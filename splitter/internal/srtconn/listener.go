@@ -6,8 +6,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/netip"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -131,13 +133,10 @@ func (l *Listener) detach(c *Conn, readers *sync.WaitGroup) bool {
 	return true
 }
 
-func (l *Listener) requests() (all []*Request) {
+func (l *Listener) requests() []*Request {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for _, r := range l.byID {
-		all = append(all, r)
-	}
-	return all
+	return slices.Collect(maps.Values(l.byID))
 }
 
 func (l *Listener) dispatch(p packet.Packet, from Route) {
