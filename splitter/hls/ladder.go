@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/wallclock"
@@ -121,14 +122,7 @@ func (l *Ladder) Open() {
 }
 
 // IsOpen reports whether Open or Close has been called.
-func (l *Ladder) IsOpen() bool {
-	select {
-	case <-l.opened:
-		return true
-	default:
-		return false
-	}
-}
+func (l *Ladder) IsOpen() bool { return proxy.IsClosed(l.opened) }
 
 // Wait is Members for a request. It waits for Open, and returns at least one muxer.
 func (l *Ladder) Wait(ctx context.Context) ([]*Muxer, error) {
