@@ -6,12 +6,15 @@ const query = new URLSearchParams(location.search)
 const video = document.querySelector('video')
 const said = { done: false, errors: [], warnings: [], stalls: 0 }
 const ahead = 8 // seconds to buffer; the seek target must lie beyond
+let posted = Promise.resolve() // reports go one at a time, so that an older one cannot replace the last
 
 function tell() {
   const q = video.getVideoPlaybackQuality()
   const facts = { at: video.currentTime, duration: isFinite(video.duration) ? video.duration : 0,
     frames: q.totalVideoFrames, dropped: q.droppedVideoFrames, ...said }
-  return fetch('report?name=' + query.get('name'), { method: 'POST', body: JSON.stringify(facts) })
+  const post = () => fetch('report?name=' + query.get('name'), { method: 'POST', body: JSON.stringify(facts) })
+  posted = posted.then(post, post)
+  return posted
 }
 
 function failed(what) {
