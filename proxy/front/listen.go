@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
+	"golang.org/x/time/rate"
 
 	"weir/proxy"
 	"weir/proxy/optional"
@@ -31,6 +32,7 @@ type listener struct {
 	idleTimeout      time.Duration
 	proxies          Prefixes // sources trusted to send PROXY headers
 	pending          *pendingConns
+	unqueued         *rate.Limiter // see unqueuedBurst
 	log              *zap.Logger
 
 	open              atomic.Int64
@@ -63,7 +65,7 @@ func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener,
 			errors.Unwrap(err), strings.TrimSuffix(protocol, "-tcp"))
 	}
 	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate,
-		priority: f.cfg.Priority, firstByteTimeout: f.cfg.FirstByte,
+		priority: f.cfg.Priority, firstByteTimeout: f.cfg.FirstByte, unqueued: rate.NewLimiter(1, unqueuedBurst),
 		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
 	ln.pending = newPendingConns(ln)
 	ln.register(protocol, f.cfg.Metrics)

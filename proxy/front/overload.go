@@ -12,6 +12,10 @@ import (
 // handshake of a retry, but a browser keeps one for as long as its page is open.
 const maxRefusedConns = 64
 
+// Each listener lets one handshake per second skip the queue, in bursts of up to unqueuedBurst. A crowd at one port
+// then cannot lock out an encoder with a new address at another.
+const unqueuedBurst = 4
+
 // equalPriority is the default of Config.Priority.
 type equalPriority struct{ proxy.Admitter }
 
@@ -23,7 +27,7 @@ func (equalPriority) NoteHealthCheck(netip.Addr)                       {}
 // awaitHandshake waits until the edge can afford the TLS, RTSP or RTMP handshake of c. After an error, the caller closes
 // c without a response, which would cost that handshake.
 func (f *Front) awaitHandshake(ctx context.Context, c *conn) error {
-	if f.isPeerConn(c) {
+	if f.isPeerConn(c) || c.l.unqueued.Allow() {
 		return nil
 	}
 	client := addrPort(c.remote)

@@ -90,7 +90,14 @@ func TestHandshakesHaveABudget(t *testing.T) {
 	priority.isBusy.Store(true)
 	enableTLS, _ := tlsFixture(t)
 	d := startFront(t, fakeHandler{}, enableTLS, priority.install)
+	d.https.unqueued.SetBurst(0) // as a crowd does
 	d.client(t, d.dialHTTPS).readUntilClosed()
+	encoder := d.client(t, d.dialRTSP)
+	encoder.send("OPTIONS rtsp://edge/live RTSP/1.0\r\nCSeq: 1\r\n\r\n")
+	if _, err := encoder.Read(make([]byte, 1)); err != nil {
+		t.Errorf("a connection to a port without a crowd: %v", err)
+	}
+	d.rtsp.unqueued.SetBurst(0)
 	d.client(t, d.dialRTSP).readUntilClosed()
 	if https, rtsp := d.https.refused.Load(), d.rtsp.refused.Load(); https != 1 || rtsp != 1 {
 		t.Errorf("counted %d and %d refusals", https, rtsp)
