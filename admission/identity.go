@@ -27,7 +27,7 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	k := kindOf(v, v.Path)
 	id.download, id.playlist = !k.IsManifest() && !k.IsStreamResource(), k.IsManifest()
 	f := g.streams.Lookup(v.Path)
-	id.rate = withOverhead(f.PeakRate)
+	id.rate, id.segment = withOverhead(f.PeakRate), f.Duration
 	if id.rate == 0 && f.Manifest == f.Top { // an alternative rendition is only a part of what its viewer plays
 		id.rate = withOverhead(f.Rate)
 	}

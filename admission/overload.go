@@ -16,6 +16,9 @@ import (
 // maxPrioritized bounds the remembered addresses of encoders, of health checks, and of delayed handshakes.
 const maxPrioritized = 4096
 
+// prebufferSegments is the number of segments with which a player starts (RFC 8216, section 6.3.3).
+const prebufferSegments = 3
+
 // errMustWait says that a new viewer is within all limits, but has to wait for CPU.
 var errMustWait = &proxy.Refusal{Reason: proxy.Overloaded}
 
@@ -111,7 +114,19 @@ func (g *Gate) IsStarved() bool { return g.shedder.IsStarved() }
 func (st *viewerSlotTable) audience() shed.Audience {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return shed.Audience{Viewers: st.counted, Batched: st.batched}
+	return shed.Audience{Viewers: st.counted, Batched: st.batched, Prebuffered: st.prebuffered}
+}
+
+// countPrebuffer notes how far a viewer's first requests for segments are ahead of real time. Half a segment is left
+// out, because the lead shrinks until the next request. st.mu must be held.
+func (st *viewerSlotTable) countPrebuffer(p *viewerSlot, segment time.Duration) {
+	if p.segments == prebufferSegments {
+		return
+	}
+	p.segments++
+	lead := max(p.lead, time.Duration(p.segments)*segment-segment/2-time.Since(p.since))
+	st.prebuffered += lead - p.lead
+	p.lead = lead
 }
 
 // isBatched reports whether the viewer costs one write per frame, but gets all frames that are due in one. The other

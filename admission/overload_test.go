@@ -63,6 +63,26 @@ func TestNewcomersWaitForCPU(t *testing.T) {
 	f(true, false)
 }
 
+func TestPrebufferIsCounted(t *testing.T) {
+	for pause, want := range map[time.Duration]time.Duration{0: 10 * time.Second, 4 * time.Second: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newTestGate(t)
+			names := []string{"v.m3u8", "1.ts", "2.ts", "3.ts", "4.ts"}
+			text := "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n" + strings.Join(names[1:], "\n#EXTINF:4,\n")
+			g.streams.Add("/live/v.m3u8", []byte(text+"\n"))
+			for _, name := range names {
+				ticket, err := g.admit(proxytest.NewViewer("http", "/live/"+name, 1))
+				proxytest.Must(t, err)
+				ticket.Close()
+				advance(pause)
+			}
+			if got := g.slots.audience().Prebuffered; got != want {
+				t.Errorf("requests %v apart are %v ahead, want %v", pause, got, want)
+			}
+		})
+	}
+}
+
 func publisherOf(path string, n int) *proxy.Viewer {
 	v := proxytest.NewViewer("rtmp", path, n)
 	v.Publish = true

@@ -38,6 +38,8 @@ type viewerSlot struct {
 	meter      bitrateMeter
 	lag        lagPeriod
 	clock      playbackClock
+	segments   int            // requested, up to prebufferSegments
+	lead       time.Duration  // of those, over real time
 	requests   *requestTicket // open HTTP requests that can be aborted; the others are only counted
 	open       int            // number of open HTTP requests
 	failed     int            // number of those that have failed
@@ -66,8 +68,9 @@ type viewerIdentity struct {
 	ladder   *proxy.LadderGroup // of the stream; nil if it has none, and in a slot
 	subject,
 	class string
-	max  int           // the user's limit on concurrent viewers, from its credentials; 0 means none
-	rate proxy.BitRate // declared bitrate of the stream; 0 if unknown
+	max     int           // the user's limit on concurrent viewers, from its credentials; 0 means none
+	rate    proxy.BitRate // declared bitrate of the stream; 0 if unknown
+	segment time.Duration // of the requested file, as its manifest says; 0 if unknown
 
 	token tokenRef // in a slot, that of the latest request; guarded like download
 

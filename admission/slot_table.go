@@ -46,6 +46,7 @@ type viewerSlotTable struct {
 
 	counted, publishers int                                           // slots other than guests; their publishers
 	batched             int                                           // see viewerSlot.isBatched
+	prebuffered         time.Duration                                 // see shed.Audience
 	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
 	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 
@@ -323,6 +324,8 @@ func (st *viewerSlotTable) beginRequest(p *viewerSlot, id *viewerIdentity) {
 	p.wantsMedia = !id.playlist
 	if id.playlist {
 		p.playlist, st.lastPlayed[p.client] = true, p
+	} else if id.segment > 0 {
+		st.countPrebuffer(p, id.segment)
 	}
 	st.claim(p)
 	if p.open++; p.open > 1 {

@@ -13,6 +13,14 @@ const (
 	shortWindow = time.Second
 	longWindow  = 5 * time.Second
 
+	// capacityWindow is the period from which the capacity is estimated. Up to rampLoad of that capacity, each sample
+	// admits the fraction rampStep of the viewers that are missing.
+	capacityWindow = 2 * time.Second
+	rampLoad       = 0.85
+	rampStep       = 0.125
+	// joinCost is the playing time that costs as much as a viewer's handshake and its first GOP, or less.
+	joinCost = time.Second
+
 	// maxViewerCost is the cost of an expensive viewer, in CPUs. With few viewers the average is higher, but it is then
 	// mostly the cost of the inputs.
 	maxViewerCost = 0.003
@@ -20,8 +28,6 @@ const (
 	maxDelay = 120 * time.Millisecond
 	// Below lightLoad, delays are not caused by viewers, and a refusal would not shorten them.
 	lightLoad = 0.1
-	// quickStartLoad is the fraction of the ceiling up to which history.quickStart applies.
-	quickStartLoad = 0.8
 	// availableFactor corrects CPUSample.Available, which also counts the waits of the runtime's own threads.
 	availableFactor = 1.4
 
@@ -53,6 +59,8 @@ type Audience struct {
 	Viewers int
 	Batched int           // those that get several frames in one write when the edge is busy
 	Delay   time.Duration // for which their media has been waiting to be sent
+	// Prebuffered is the media that new viewers have requested ahead of real time, since the process started.
+	Prebuffered time.Duration
 }
 
 type sample struct {
@@ -158,7 +166,7 @@ func (h history) room(target float64) (room float64) {
 func (h history) newcomers(target float64) int {
 	unsettled := h.latest().audience.Viewers - h.settled()
 	room := int(math.Round(h.room(target)))
-	return max(min(room-unsettled, (room+2)/3), h.quickStart(target))
+	return max(min(room-unsettled, (room+2)/3), h.ramp(target))
 }
 
 // ceiling returns the number of CPUs that the process may use, and will probably get.
@@ -170,23 +178,39 @@ func (h history) ceiling(target float64) float64 {
 	return target * min(h.latest().cpu.Allowed, availableFactor*available)
 }
 
-// isFarFromFull reports whether a good part of the CPU has been left over, even with the starts of all newcomers.
-func (h history) isFarFromFull(target float64) bool {
-	return h.usage(longWindow) < quickStartLoad*h.ceiling(target)
+// capacity returns the number of viewers that the edge can serve once their starts are over. It divides the usage by
+// the media that has been sent, of which an HLS player takes three segments at once.
+func (h history) capacity(target float64) float64 {
+	window := h.last(capacityWindow)
+	before, now := window[0].audience, h.last(interval)[0].audience // the latest starts are not in the usage yet
+	starts := now.Prebuffered - before.Prebuffered + time.Duration(max(now.Viewers-before.Viewers, 0))*joinCost
+	served := float64(starts) / float64(max(h.latest().at.Sub(window[0].at), capacityWindow))
+	for _, s := range window {
+		served += float64(s.audience.Viewers) / float64(len(window))
+	}
+	return served * h.ceiling(target) / max(h.usage(capacityWindow), h.usage(longWindow), maxViewerCost)
 }
 
-// quickStart returns the number of newcomers for which the last interval has left CPU, if the edge is far from full. A
-// cheap viewer's start costs as much as ten seconds of its stream. The windows of room remember that after it is over,
-// and would leave the CPU idle while a crowd that fits runs out of time.
-func (h history) quickStart(target float64) int {
-	used := h.usage(interval)
-	spare := h.ceiling(target) - used
-	if spare <= 0 || !h.isFarFromFull(target) || h.delay(0) > maxDelay/2 {
+// ramp returns the number of newcomers that keep the CPU busy while the edge is well below its capacity. A start costs
+// as much as 5 to 15 s of playing, and room takes that for lasting load, so alone it would let a crowd that fits time out.
+func (h history) ramp(target float64) int {
+	isPrebuffering := h.latest().audience.Prebuffered > h.last(shortWindow)[0].audience.Prebuffered
+	isFull := h.usage(interval) >= h.ceiling(target) && !isPrebuffering
+	if isFull || h.delay(0) > maxDelay {
 		return 0
 	}
-	load := max(used, h.usage(longWindow))
-	growth := min(h.ceiling(target)/load-1, maxGrowth)
-	return int(max(spare/maxViewerCost, growth*float64(h.settled())) / 3)
+	viewers := float64(h.latest().audience.Viewers)
+	step := rampStep * (rampLoad*h.capacity(target) - viewers)
+	step = min(step, float64(h.settled())) // viewers cost nothing until their stream has started
+	// The first viewers come before any estimate, while the crowd's handshakes take the CPU.
+	span := max(h.latest().at.Sub(h[0].at), interval)
+	first := (h.ceiling(target) - h.usage(span)) / maxViewerCost / 2
+	return int(math.Ceil(max(step, first-viewers, 0)))
+}
+
+// mayFit reports whether the edge can probably serve that many more viewers. Each costs less at a busier edge.
+func (h history) mayFit(waiting int, target float64) bool {
+	return float64(h.latest().audience.Viewers+waiting) <= 1.25*h.capacity(target)
 }
 
 // spareHandshakes returns the number of handshakes to allow until the next sample, beyond those of the newcomers.

@@ -16,6 +16,7 @@ type workload struct {
 	inputs    float64       // the cost without viewers
 	viewer    float64       // the cost of one
 	prebuffer float64       // seconds of media that a viewer gets at once
+	handshake float64       // CPU seconds
 	lead      time.Duration // between its admission and its first media
 	available float64       // what other processes leave; 0 for all
 	batchable float64       // the fraction of a viewer's cost that is paid per write, not per byte
@@ -42,7 +43,7 @@ func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
 		e.Measure = func(time.Time) Utilization { return Utilization{} }
 		e.MeasureCPU, e.Audience = e.work, e.audience
 		go e.Run(t.Context())
-		<-time.After(6 * time.Second)
+		<-time.After(6*time.Second + time.Microsecond) // so that no viewer races with a sample
 		test(e)
 	})
 }
@@ -50,10 +51,14 @@ func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
 func (e *simulatedEdge) audience() Audience {
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	a := Audience{Viewers: e.admitted}
 	if e.batchable > 0 {
-		return Audience{Viewers: e.admitted, Batched: e.admitted}
+		a.Batched = e.admitted
 	}
-	return Audience{Viewers: e.admitted}
+	if e.prebuffer > joinCost.Seconds() { // segments, not a GOP
+		a.Prebuffered = seconds(float64(e.playing) * e.prebuffer)
+	}
+	return a
 }
 
 // work does that of one interval.
@@ -87,9 +92,25 @@ func (e *simulatedEdge) arrive(n int, over time.Duration) {
 	synctest.Wait()
 }
 
+// shakeHands queues the work of a handshake, and returns how long it takes.
+func (e *simulatedEdge) shakeHands() time.Duration {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if e.handshake == 0 {
+		return 0
+	}
+	e.backlog += e.handshake
+	return seconds(e.backlog / e.available)
+}
+
 func (e *simulatedEdge) view() {
 	began := time.Now()
-	isAdmitted := e.Handshakes.Await(e.t.Context(), 0) && e.Viewers.Await(e.t.Context(), time.Since(began))
+	isAdmitted := e.Handshakes.Await(e.t.Context(), 0)
+	if isAdmitted {
+		waited := time.Since(began)
+		<-time.After(e.shakeHands())
+		isAdmitted = e.Viewers.Await(e.t.Context(), waited)
+	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.longestWait = max(e.longestWait, time.Since(began))
@@ -119,6 +140,9 @@ func TestCrowdThatFitsIsAdmitted(t *testing.T) {
 	f("HLS", workload{target: 95, viewer: 0.001, prebuffer: 5}, 1200, 2*time.Second, burstTimeout*3/2)
 	f("radio", workload{target: 95, viewer: 0.0001}, 5000, time.Second, 4*time.Second)
 	f("cheap viewers with TLS", workload{target: 95, viewer: 0.0002, prebuffer: 10}, 3200, 0, burstTimeout)
+	f("costly handshakes", workload{target: 95, viewer: 0.0003, prebuffer: 3, handshake: 0.0015}, 3000, 0, burstTimeout)
+	f("radio over TLS", workload{target: 95, viewer: 0.0001, handshake: 0.0015}, 4000, 0, burstTimeout)
+	f("6 s segments", workload{target: 95, viewer: 0.001, prebuffer: 15}, 900, 5*time.Second, burstTimeout)
 	f("a class", workload{target: 95, viewer: 0.001}, 200, 0, 0)
 	f("a recorder's video wall", workload{target: 95, inputs: 1.2, viewer: 0.001}, 64, 0, 2*time.Second)
 	f("a busy machine", workload{target: 95, available: 0.1, viewer: 0.001, prebuffer: 5}, 50, 4*time.Second, 0)
@@ -149,6 +173,23 @@ func TestEdgeFindsItsCapacity(t *testing.T) {
 	f("a busy neighbor", workload{target: 95, available: 1, viewer: 0.001, prebuffer: 5}, 800, 1020)
 	f("batching", workload{target: 95, viewer: 0.001, batchable: 0.7}, 3000, 6000)
 	f("RTSP that gains little by batching", workload{target: 95, viewer: 0.001, batchable: 0.2}, 1900, 2500)
+}
+
+// A crowd that is a little too large looks most like one that fits.
+func TestSuddenCrowdDoesNotOverfillAnIdleEdge(t *testing.T) {
+	for _, w := range []workload{
+		{viewer: 0.001}, {viewer: 0.001, prebuffer: 5, handshake: 0.001}, {viewer: 0.002, prebuffer: 1.5},
+		{viewer: 0.001, prebuffer: 3, lead: time.Second / 2},
+	} {
+		w.target = 95
+		capacity := int(2 / w.viewer)
+		simulate(t, w, func(e *simulatedEdge) {
+			e.arrive(capacity*3/2, 0)
+			if e.admitted > capacity || e.admitted < capacity*2/3 || e.longestDelay > 1500*time.Millisecond {
+				t.Errorf("%+v: %d viewers of %d, and media was %v late", w, e.admitted, capacity, e.longestDelay)
+			}
+		})
+	}
 }
 
 func TestSaturatedEdgeRefusesQuicklyAndIsUnready(t *testing.T) {

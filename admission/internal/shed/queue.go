@@ -12,7 +12,8 @@ import (
 )
 
 const (
-	// burstTimeout is the longest wait in a Queue that is not promising. Many players give up after 10 s.
+	// burstTimeout is the longest wait in a Queue, since many players give up after 10 s. A crowd that fits waits half
+	// as long again.
 	burstTimeout = 8 * time.Second
 	// standingTimeout replaces it in a standing queue, where a longer wait would only delay the refusal.
 	standingTimeout = 2 * interval
@@ -26,13 +27,11 @@ const (
 // A Queue hands out tokens in the order of arrival. Like CoDel (RFC 8289), it absorbs a burst, but keeps a standing
 // queue short.
 type Queue struct {
-	isFinal       bool        // a token admits the viewer, and does not just lead to another queue
-	isFarFromFull atomic.Bool // the edge
+	allFit atomic.Bool // the edge can serve all callers, once it has had time to start them
 
 	mu         sync.Mutex
 	tokens     int
 	waiting    list.List // of chan struct{}, which is closed to pass a token
-	served     int       // callers that have got a token after a wait
 	refilledAt time.Time // with at least one token
 	refusedAt  time.Time
 }
@@ -61,12 +60,11 @@ func (q *Queue) Await(ctx context.Context, waited time.Duration) bool {
 		return hasToken
 	}
 	granted := make(chan struct{})
-	place, timeout := q.waiting.PushBack(granted), max(q.timeout()-waited, standingTimeout)
-	served := q.served
+	place, timeout := q.waiting.PushBack(granted), q.timeout()
 	q.mu.Unlock()
 
-	if timesOut(ctx, granted, timeout) && q.isPromising(served) {
-		timesOut(ctx, granted, timeout/2)
+	if timesOut(ctx, granted, max(timeout-waited, standingTimeout)) && q.allFit.Load() {
+		timesOut(ctx, granted, timeout/2-max(waited-timeout, 0))
 	}
 
 	q.mu.Lock()
@@ -89,14 +87,6 @@ func timesOut(ctx context.Context, granted <-chan struct{}, timeout time.Duratio
 		return true
 	}
 	return false
-}
-
-// isPromising reports whether the crowd probably fits, so that a longer wait is better than a refusal. It does if the
-// whole queue needs at most half as long again as it has taken since q.served had the given value.
-func (q *Queue) isPromising(served int) bool {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	return q.isFarFromFull.Load() || q.isFinal && 2*q.waiting.Len() <= q.served-served
 }
 
 func (q *Queue) timeout() time.Duration {
@@ -143,7 +133,6 @@ func (q *Queue) Refund(takenAt time.Time) {
 
 func (q *Queue) grant() {
 	for q.waiting.Len() > 0 && q.take() {
-		q.served++
 		close(q.waiting.Remove(q.waiting.Front()).(chan struct{}))
 	}
 }

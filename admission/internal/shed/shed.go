@@ -68,7 +68,7 @@ type state struct {
 func New(o Limits, log *zap.Logger) *Shedder {
 	ls := &Shedder{
 		Measure: newSampler(), MeasureCPU: newCPUSampler(), Audience: func() Audience { return Audience{} },
-		Viewers: Queue{isFinal: true}, log: log, isOver: map[string]bool{},
+		log: log, isOver: map[string]bool{},
 	}
 	ls.SetLimits(o)
 	ls.state.Store(&state{Utilization: Utilization{unknown, unknown}, cpu: unknown})
@@ -126,10 +126,11 @@ func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
 		return false
 	}
 	newcomers := h.newcomers(target / 100)
-	ls.Viewers.isFarFromFull.Store(h.isFarFromFull(target / 100))
-	ls.Handshakes.isFarFromFull.Store(h.isFarFromFull(target / 100))
+	allFit := h.mayFit(ls.waiting(), target/100)
+	ls.Viewers.allFit.Store(allFit)
+	ls.Handshakes.allFit.Store(allFit)
 	// Handshakes run ahead, since some clients open two connections, and some request no stream.
-	ls.Handshakes.refill(max(4*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
+	ls.Handshakes.refill(max(2*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
 	ls.Viewers.refill(newcomers)
 
 	isSaturated = s.cpu >= target && h.room(target/100) == 0
@@ -141,6 +142,8 @@ func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
 	}
 	return isSaturated
 }
+
+func (ls *Shedder) waiting() int { return ls.Viewers.Len() + ls.Handshakes.Len() }
 
 // open switches pacing off until the next sample.
 func (ls *Shedder) open() {
@@ -232,7 +235,7 @@ func (ls *Shedder) Status() Status {
 	s := ls.state.Load()
 	return Status{
 		CPU: roundPercent(s.cpu), Memory: roundPercent(s.Memory), Files: roundPercent(s.Files),
-		Shedding: s.reason() != "", Why: s.reason(), Waiting: ls.Viewers.Len() + ls.Handshakes.Len(),
+		Shedding: s.reason() != "", Why: s.reason(), Waiting: ls.waiting(),
 	}
 }
 
