@@ -1,12 +1,16 @@
 package agent
 
 import (
+	"fmt"
 	"net"
+	"net/http/httptrace"
 	"net/netip"
 	"testing"
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"weir/proxy/proxytest"
 )
 
 // established sees both IPv6 and IPv4 connections to a dual-stack listener.
@@ -171,5 +175,27 @@ func BenchmarkEstablished(b *testing.B) {
 		if err := established(func(uint16, netip.AddrPort) {}); err != nil {
 			b.Fatal(err)
 		}
+	}
+}
+
+// The kernel lists a connection before its dial has returned.
+func TestProbeIsNotCountedWhileItDials(t *testing.T) {
+	l, err := net.Listen("tcp", ":0")
+	proxytest.Must(t, err)
+	defer l.Close()
+	addr := fmt.Sprint("127.0.0.1:", portOf(l.Addr().String()))
+	a := &Agent{services: []*monitoredService{{Service: Service{Addr: addr}}}}
+	viewer, err := net.Dial("tcp", addr)
+	proxytest.Must(t, err)
+	defer viewer.Close()
+	var counted map[uint16]int
+	ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
+		ConnectDone: func(_, _ string, _ error) { counted, _ = a.countConns(time.Now()) },
+	})
+	probe, err := a.healthCheckConns.dial(ctx, "tcp", addr)
+	proxytest.Must(t, err)
+	defer probe.Close()
+	if n := counted[portOf(addr)]; n != 1 {
+		t.Errorf("%d connections, want only the viewer's", n)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/netip"
 	"sync"
+	"syscall"
 	"time"
 
 	"go.uber.org/zap"
@@ -114,8 +115,20 @@ type healthCheckConnID struct {
 	to   uint16
 }
 
+// withoutAddr returns the ID that the connection has during its dial, when only its ports are known.
+func (id healthCheckConnID) withoutAddr() healthCheckConnID {
+	return healthCheckConnID{netip.AddrPortFrom(netip.Addr{}, id.from.Port()), id.to}
+}
+
+// dial registers a connection before it connects, because the kernel lists it before the dial returns.
 func (h *healthCheckConnTracker) dial(ctx context.Context, network, addr string) (net.Conn, error) {
-	c, err := (&net.Dialer{}).DialContext(ctx, network, addr)
+	deadline, _ := ctx.Deadline() // at which a failed attempt is forgotten
+	d := net.Dialer{Control: func(_, _ string, socket syscall.RawConn) error {
+		return socket.Control(func(fd uintptr) {
+			h.set(healthCheckConnID{netip.AddrPortFrom(netip.Addr{}, bindPort(fd)), portOf(addr)}, deadline)
+		})
+	}}
+	c, err := d.DialContext(ctx, network, addr)
 	if err != nil {
 		return nil, err
 	}
@@ -133,14 +146,16 @@ func (h *healthCheckConnTracker) set(p healthCheckConnID, closed time.Time) {
 	if h.closed == nil {
 		h.closed = map[healthCheckConnID]time.Time{}
 	}
+	delete(h.closed, p.withoutAddr())
 	h.closed[p] = closed
 }
 
 func (h *healthCheckConnTracker) has(p healthCheckConnID) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	_, ok := h.closed[p]
-	return ok
+	_, isDialed := h.closed[p]
+	_, isDialing := h.closed[p.withoutAddr()]
+	return isDialed || isDialing
 }
 
 // prune forgets the probe connections that were closed before t.

@@ -38,6 +38,22 @@ func established(visit func(port uint16, remote netip.AddrPort)) error {
 	return nil
 }
 
+// bindPort gives a new socket its source port. It returns 0 if that is left to connect(2).
+func bindPort(fd uintptr) uint16 {
+	wildcard, err := unix.Getsockname(int(fd))
+	if err != nil || unix.Bind(int(fd), wildcard) != nil {
+		return 0
+	}
+	bound, _ := unix.Getsockname(int(fd))
+	switch a := bound.(type) {
+	case *unix.SockaddrInet4:
+		return uint16(a.Port)
+	case *unix.SockaddrInet6:
+		return uint16(a.Port)
+	}
+	return 0
+}
+
 // dump visits the established connections of one address family.
 func dump(fd int, family byte, visit func(uint16, netip.AddrPort)) error {
 	if err := unix.Sendto(fd, newDiagRequest(family), 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {

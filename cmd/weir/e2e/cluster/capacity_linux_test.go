@@ -49,10 +49,12 @@ func TestCapacityHoldsAcrossEdges(t *testing.T) {
 			t.Parallel()
 			host := proxytest.Host()
 			seed, keys := host+harness.GossipPort, proxytest.File(t, "keys", []byte(strings.Repeat("7a", 32)))
-			origin := edgetest.Origin(t, origintest.Options{Addr: host + ":0"})
+			// The agent counts the connections of a port at every address, so no other test may get that port.
+			origin := edgetest.Origin(t, origintest.Options{Addr: ":0"})
+			port := origin.URL()[strings.LastIndex(origin.URL(), ":"):]
 			proxytest.Background(t, func(ctx context.Context) error {
 				return agent.Command(ctx, cli.CommandInvocation{Stderr: io.Discard, Args: []string{
-					"-rtsp", strings.TrimPrefix(origin.URL(), "rtsp://"), "-capacity=3", "-admin=127.0.0.1:0",
+					"-rtsp", host + port, "-capacity=3", "-admin=127.0.0.1:0",
 					"-cluster.listen", seed, "-cluster.key-file", keys, "-drain.delay=0s",
 				}})
 			})
