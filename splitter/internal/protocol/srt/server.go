@@ -8,6 +8,7 @@ package srt
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"path"
 	"time"
@@ -158,7 +159,19 @@ func (s *Server) publish(ctx context.Context, r *srtconn.Request, v *proxy.Viewe
 		return
 	}
 	defer src.Close()
-	p.Run(src) //nolint:errcheck // it logs the cause
+	p.Run(publisherSource{src.(*connSource)}) //nolint:errcheck // it logs the cause
+}
+
+// A publisherSource is the connSource of an encoder, which ends its stream with a shutdown packet.
+type publisherSource struct{ *connSource }
+
+// Run implements live.Source.
+func (s publisherSource) Run(ctx context.Context, to live.Sink) error {
+	err := s.connSource.Run(ctx, to)
+	if errors.Is(err, srtconn.ErrShutdown) {
+		return fmt.Errorf("%w: %w", srtconn.ErrShutdown, publish.ErrEnded)
+	}
+	return err
 }
 
 func (s *Server) play(ctx context.Context, r *srtconn.Request, v *proxy.Viewer) {
