@@ -38,6 +38,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/rtp"
+	"weir/proxy/stream"
 )
 
 // busyMachineFlags keep an edge from refusing or disconnecting peers when the machine is overloaded or pauses.
@@ -704,4 +705,37 @@ func TestLoadDrivesWHEP(t *testing.T) {
 	if wantText(t, out.String(), "answer", "first keyframe"); report.Bytes == 0 {
 		t.Errorf("nothing was received:\n%s", &out)
 	}
+}
+
+// An encoder that closes its session has ended the event. One that falls silent has failed.
+func TestWHIPEndOfEvent(t *testing.T) {
+	t.Parallel()
+	f := func(name string, end func(*testing.T, *rtcPeer), flags ...string) {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			n, base := startWebRTC(t, flags...)
+			p, stop := publishCamera(t, rtcclient.Options{URL: base + "/in/cam/whip"}, 0xaa)
+			connectPeer(t, rtcclient.Options{URL: base + "/in/cam/whep"}).awaitCamera(t, 0xaa)
+			isOver := func() bool {
+				h, _ := exchange(t, 200, "GET", base+"/in/cam/index.m3u8", "")
+				return h.Get(stream.EventOverHeader) != ""
+			}
+			if isOver() {
+				t.Fatal("the event is over while its encoder sends")
+			}
+			stop()
+			if end != nil {
+				end(t, p)
+				proxytest.WaitFor(t, "the event is over", isOver)
+				return
+			}
+			proxytest.WaitFor(t, "an alert", func() bool {
+				_, body := exchange(t, 200, "GET", "http://"+n.Admin.Addr().String()+"/api/v1/alerts", "")
+				return strings.Contains(body, "stream_failed")
+			})
+		})
+	}
+	f("DELETE", func(t *testing.T, p *rtcPeer) { exchange(t, 200, "DELETE", p.Location().String(), "") })
+	f("close_notify", func(_ *testing.T, p *rtcPeer) { p.Close() })
+	f("silence", nil, "-splitter.timeout", "2s")
 }

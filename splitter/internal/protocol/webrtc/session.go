@@ -11,6 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/dtlssrtp"
+	"weir/splitter/internal/publish"
 )
 
 const (
@@ -24,10 +25,16 @@ var (
 	errUnreachable = errors.New("no connectivity check has succeeded; see that the peer can reach the -webrtc port " +
 		"at the addresses in the answer (-webrtc.address)")
 	errNoConsent = errors.New("the peer has stopped responding")
-	errClosed    = errors.New("the peer has closed the connection")
+	errClosed    = peerCloseError("the peer has closed the connection")
 	errUpgraded  = errors.New("a new process has taken over the port")
-	errDeleted   = errors.New("the peer has deleted the session")
+	errDeleted   = peerCloseError("the peer has deleted the session")
 )
+
+// A peerCloseError says that the peer has ended its session on purpose. A publisher's context inherits it as its cause.
+type peerCloseError string
+
+func (e peerCloseError) Error() string { return string(e) }
+func (peerCloseError) Unwrap() error   { return publish.ErrEnded }
 
 // An endpoint is the media side of a session: a viewer or a publisher.
 type endpoint interface {
