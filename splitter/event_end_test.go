@@ -52,3 +52,33 @@ func TestEveryEdgeKnowsThatAnEventIsOver(t *testing.T) {
 		}
 	})
 }
+
+func TestNewProcessKnowsThatAnInheritedEventIsOver(t *testing.T) {
+	for _, isOver := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, apart := newSimCluster(t, 0), newSimCluster(t, 0) // the processes of an edge do not gossip
+			c.publish, c.isOffAir = "/live/", true
+			apart.publish, apart.isOffAir = "/live/", true
+			old, next := c.add("a"), apart.add("a")
+			conn, teardown := old.recordSession(t, "/live/a", proxytest.SDPVideoAudio)
+			proxytest.Go(t, func(context.Context) { c.play(conn) })
+			<-time.After(2 * time.Second)
+			link, err := c.add("dialer").DialRTSP(t.Context(), proxy.DialRequest{Path: "/live/a", Edge: "a"})
+			proxytest.Must(t, err)
+			run, err := next.InheritPublisher(t.Context(), old.OwnPublishers()[0], link)
+			proxytest.Must(t, err)
+			proxytest.Go(t, func(context.Context) { run() })
+			next.watch(t, "/live/a")
+			<-time.After(3 * time.Second)
+			if isOver {
+				teardown()
+				synctest.Wait()
+			}
+			conn.Close()
+			<-time.After(8 * time.Second)
+			if state := next.Running()[0].Status.State; (state == stream.Failed) == isOver {
+				t.Errorf("with TEARDOWN %v, the stream is %s", isOver, state)
+			}
+		})
+	}
+}

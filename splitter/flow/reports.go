@@ -5,6 +5,8 @@ import (
 	"encoding/base64"
 	"time"
 
+	"github.com/pion/rtcp"
+
 	"weir/proxy"
 	"weir/proxy/rtp"
 )
@@ -24,6 +26,8 @@ type senderReportSchedule struct {
 	last   time.Time
 	tracks int         // that the last reports covered
 	timer  *time.Timer // sends reports when there are no bursts; nil until the first burst
+
+	byeReason string
 }
 
 // newCNAME returns a random RTCP CNAME (RFC 7022 §4.2). Receivers synchronize the tracks that share one.
@@ -133,12 +137,21 @@ func (f *Flow) ByePackets(now time.Time) [][]byte {
 	return f.buildByes(now)[:len(f.visible.Media)]
 }
 
+// SetByeReason sets the reason for leaving in the flow's BYE packets. It keeps the first 255 bytes.
+func (f *Flow) SetByeReason(reason string) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.reports.byeReason = reason[:min(len(reason), 255)]
+}
+
 // buildByes is ByePackets with f.mu held.
 func (f *Flow) buildByes(now time.Time) [][]byte {
 	byes := make([][]byte, len(f.tracks))
 	for i, t := range f.tracks {
 		if t.num.Started() {
-			byes[i] = rtp.AppendBye(f.buildReport(t, now), t.num.SSRC)
+			bye := rtcp.Goodbye{Sources: []uint32{t.num.SSRC}, Reason: f.reports.byeReason}
+			b, _ := bye.Marshal() // fails only for a reason that is too long
+			byes[i] = append(f.buildReport(t, now), b...)
 		}
 	}
 	return byes

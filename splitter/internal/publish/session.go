@@ -36,6 +36,10 @@ type session struct {
 // ErrEnded is the error of a source whose encoder has ended the stream on purpose, which is no failure.
 var ErrEnded = errors.New("the encoder has ended the stream")
 
+// ByeReason is the reason in the RTCP BYE of an input that has ended with ErrEnded. The new process of an upgrade reads
+// it, so it must not change.
+const ByeReason = "event over"
+
 // hasEnded reports whether the source has returned ErrEnded. s may be nil.
 func (s *session) hasEnded() bool { return s != nil && errors.Is(context.Cause(s.running), ErrEnded) }
 
@@ -86,6 +90,9 @@ func (s *session) pull(ctx context.Context, f *live.Feed) error {
 		to := &inputSink{Flow: f.Attach(s.source.Description()), feed: f, session: s}
 		f.MarkUp(live.Origin{Name: originName(s.role)})
 		s.end(s.source.Run(s.running, to))
+		if s.hasEnded() {
+			f.Flow.SetByeReason(ByeReason)
+		}
 		err = nil
 	})
 	return err

@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/pion/rtcp"
+
 	"weir/proxy"
 	"weir/proxy/rtp"
 	"weir/proxy/rtspclient"
@@ -19,6 +21,7 @@ import (
 	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/publish"
 )
 
 // These RTSP headers are used only when one edge pulls a stream from another.
@@ -52,6 +55,7 @@ type pullSource struct {
 	order  []rtp.ReorderBuffer // by the client's track; nil over TCP
 	burst  *interleaver        // nil over TCP, and for a single track
 	sink   atomic.Pointer[live.Sink]
+	isOver atomic.Bool // a peer has sent publish.ByeReason
 
 	stopped  context.Context // done when Run must return; the cause is its error
 	stop     context.CancelCauseFunc
@@ -204,6 +208,9 @@ func (s *pullSource) Run(ctx context.Context, _ live.Sink) error {
 		})
 	}
 	err := s.client.Run(context.WithoutCancel(ctx)) // Close ends it, after TEARDOWN
+	if s.isOver.Load() {
+		err = fmt.Errorf("%w: %w", rtspclient.ErrBye, publish.ErrEnded)
+	}
 	return cmp.Or(context.Cause(s.stopped), classify(err), io.EOF)
 }
 
@@ -239,6 +246,20 @@ func (s *pullSource) onRTCP(track int, pkt []byte) {
 	if title, ok := rtp.SDESNote(pkt); ok && s.isPeer() {
 		(*sink).Title(title)
 	}
+	if s.isPeer() && byeReason(pkt) == publish.ByeReason {
+		s.isOver.Store(true)
+	}
+}
+
+// byeReason returns the reason of the BYE in a compound RTCP packet, or "".
+func byeReason(pkt []byte) string {
+	for b := range rtp.RTCPPackets(pkt) {
+		var bye rtcp.Goodbye
+		if bye.Unmarshal(b) == nil {
+			return bye.Reason
+		}
+	}
+	return ""
 }
 
 // onKeepaliveRefused returns an error if the response to a keepalive ends the session.
