@@ -67,10 +67,11 @@ type viewerRoute struct {
 	name string
 	urls []string // a base URL for each viewer
 
-	mu       sync.Mutex
-	requests int
-	fetches  map[string]int // of each segment's body
-	latest   string         // of those segments
+	mu        sync.Mutex
+	requests  int
+	isStopped bool           // requests no longer grows
+	fetches   map[string]int // of each segment's body
+	latest    string         // of those segments
 
 	loadedAt       map[string]time.Time // of each manifest
 	reloadInterval time.Duration        // the longest between two requests for one
@@ -110,7 +111,9 @@ func (r *viewerRoute) startCounter(t *testing.T, origin string) string {
 		if res.Request.Method != http.MethodGet || path == "/" {
 			return nil
 		}
-		r.requests++
+		if !r.isStopped {
+			r.requests++
+		}
 		fmt.Fprintln(&r.log, time.Now().Format("04:05.000"), res.Request.URL.RequestURI(), res.StatusCode)
 		if playlist.Of(path).IsManifest() {
 			r.reloadInterval = max(r.reloadInterval, time.Since(cmp.Or(r.loadedAt[path], time.Now())))
@@ -138,9 +141,15 @@ func (r *viewerRoute) takeCounts() (requests int, fetches map[string]int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	requests, fetches = r.requests, r.fetches
-	r.requests, r.fetches = 0, map[string]int{}
+	r.requests, r.isStopped, r.fetches = 0, false, map[string]int{}
 	r.reloadInterval, r.loadedAt = 0, map[string]time.Time{}
 	return requests, fetches
+}
+
+func (r *viewerRoute) stopRequestCount() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isStopped = true
 }
 
 // framesPerReload returns how many new frames one reload of a manifest has brought at most.
@@ -196,6 +205,12 @@ func (p *pair) compareBroadcast(t *testing.T, number int, crashes bool) {
 	}()
 	p.player.play(t, screens)
 	waitForFrame(t, screens, newFrameID(number, b.position()+liveFrames))
+	// At the end of a DASH stream, ffmpeg polls without a pause, so the count would only show how fast it has run.
+	if p.player.name == "ffmpeg" && strings.HasSuffix(p.origin.manifest, ".mpd") {
+		for _, r := range p.routes {
+			r.stopRequestCount()
+		}
+	}
 	b.end(crashes)
 	direct := screens[0]
 	proxytest.WaitFor(t, "the direct player comes to rest", func() bool { return direct.idleTime() > quietPeriod })
