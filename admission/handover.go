@@ -19,6 +19,7 @@ type Handover struct {
 	IsFull   bool         // there was no room for others
 	Clients  []netip.Addr // sorted
 	Encoders []netip.Addr
+	Checkers []netip.Addr // of health
 }
 
 // Handover returns the value of Config.Handover for the next process.
@@ -27,7 +28,9 @@ func (g *Gate) Handover() Handover {
 	clients := slices.Collect(maps.Keys(g.slots.clients))
 	g.slots.mu.Unlock()
 	slices.SortFunc(clients, netip.Addr.Compare)
-	return Handover{IsListed: true, IsFull: g.isBusy(), Clients: clients, Encoders: g.encoders.Keys()}
+	return Handover{
+		IsListed: true, IsFull: g.isBusy(), Clients: clients, Encoders: g.encoders.Keys(), Checkers: g.checkers.Keys(),
+	}
 }
 
 // inherit applies a Handover, which may be nil.
@@ -38,6 +41,9 @@ func (g *Gate) inherit(h *Handover) {
 	g.handover, g.handoverEnd = *h, time.Now().Add(handoverTTL)
 	for _, a := range h.Encoders {
 		g.encoders.Add(a, struct{}{})
+	}
+	for _, a := range h.Checkers {
+		g.checkers.Add(a, struct{}{})
 	}
 }
 

@@ -188,6 +188,8 @@ func TestViewersKeepTheirPlacesInAnUpgrade(t *testing.T) {
 				}
 			}
 			admitAll(old)
+			checker := netip.MustParseAddr("203.0.113.1")
+			old.NoteHealthCheck(checker)
 			runWithCPU(t, old, usage)
 			next.inherit(new(old.Handover()))
 			runWithCPU(t, next, 0)
@@ -197,6 +199,9 @@ func TestViewersKeepTheirPlacesInAnUpgrade(t *testing.T) {
 			}
 			admitAll(next)
 			advance(handoverTTL)
+			if !next.hasPriority(checker) {
+				t.Error("the health check has lost its priority")
+			}
 			_, err := next.admit(stranger)
 			proxytest.Must(t, err)
 		})
