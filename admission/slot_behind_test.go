@@ -31,6 +31,7 @@ func TestViewersBehind(t *testing.T) {
 				}
 				rec := outcome.NewRecord(v)
 				rec.Status, rec.Bytes, rec.Trace = 200, 1e6, new(outcome.Trace)
+				rec.Trace.BeginAttempt("origin", false)
 				rec.Trace.AwaitBody(time.Time{})
 				if s.isOriginSlow {
 					rec.Trace.AwaitBody(time.Now())

@@ -3,6 +3,7 @@ package relay
 import (
 	"time"
 
+	"weir/proxy/optional"
 	"weir/proxy/rtp"
 	"weir/proxy/stream"
 )
@@ -15,10 +16,15 @@ const (
 	blockTTL     = 30 * time.Second
 )
 
-// measure passes the last sample of a live session's first track to its meter.
+// measure passes the last sample of a live session's first track to its meter. A viewer whose socket has
+// blocked for most of the time since the previous sample is falling behind.
 func (t *track) measure(uc *upstreamConn, isResumed bool) {
-	t.measuredAt = t.last.at
 	s, isLive := t.session, !uc.currentSDP().IsVOD()
+	blockTime := time.Duration(t.conn.blockTime.Load())
+	if isLive && blockTime-t.blockTime > t.last.at.Sub(t.measuredAt)/4*3 {
+		optional.RecordLag(s.usage.ticket)
+	}
+	t.measuredAt, t.blockTime = t.last.at, blockTime
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {

@@ -24,6 +24,7 @@ type track struct {
 	trackFailoverState                 // owned by the upstream goroutine
 	sequence           rtp.LossCounter // likewise
 	measuredAt         time.Time       // likewise
+	blockTime          time.Duration   // likewise; that of conn at measuredAt
 
 	pair        *udp.Pair             // nil for a TCP viewer
 	lanes       [2]*udp.Batch         // owned by the upstream goroutine

@@ -48,6 +48,7 @@ type viewerConn struct {
 	requests      int         // counted by the serve goroutine
 	writeDeadline moment.Time
 	lastSlowWrite moment.Time  // see minBlockTime
+	blockTime     atomic.Int64 // of all such writes, in nanoseconds
 	writing       atomic.Int32 // number of writes in progress
 	lastBlocked   moment.Time  // end of the last write that blocked
 
@@ -366,6 +367,7 @@ func (c *viewerConn) write(b []byte) {
 	took := time.Since(began)
 	if took > minBlockTime {
 		c.lastSlowWrite.Store(time.Now())
+		c.blockTime.Add(int64(took))
 	}
 	if took > c.relay.opts.Timeout/10 {
 		c.lastBlocked.Store(time.Now())

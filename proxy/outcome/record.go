@@ -119,9 +119,8 @@ func (r *Record) classify() {
 
 // sendTime returns how long a finished response has waited for its client, or 0 if that is unknown.
 func (r *Record) sendTime() time.Duration {
-	isRelayed := r.upstream.attempts > 0 && r.Cache != CacheMiss // a splice waits for both sides in one write
 	switch {
-	case isRelayed, r.result.IsFailure():
+	case r.result.IsFailure():
 		return 0
 	case r.Trace == nil:
 		return time.Since(r.Start)
