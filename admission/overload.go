@@ -16,8 +16,12 @@ import (
 // maxPrioritized bounds the remembered addresses of encoders, of health checks, and of delayed handshakes.
 const maxPrioritized = 4096
 
-// prebufferSegments is the number of segments with which a player starts (RFC 8216, section 6.3.3).
-const prebufferSegments = 3
+const (
+	// prebufferSegments is the number of segments with which a player starts (RFC 8216, section 6.3.3).
+	prebufferSegments = 3
+	// Players do not take several segments longer than this at once. One may be the subtitles of a whole film.
+	maxPrebufferedSegment = 12 * time.Second
+)
 
 // errMustWait says that a new viewer is within all limits, but has to wait for CPU.
 var errMustWait = &proxy.Refusal{Reason: proxy.Overloaded}
@@ -120,7 +124,7 @@ func (st *viewerSlotTable) audience() shed.Audience {
 // countPrebuffer notes how far a viewer's first requests for segments are ahead of real time. Half a segment is left
 // out, because the lead shrinks until the next request. st.mu must be held.
 func (st *viewerSlotTable) countPrebuffer(p *viewerSlot, segment time.Duration) {
-	if p.segments == prebufferSegments {
+	if p.segments == prebufferSegments || segment > maxPrebufferedSegment {
 		return
 	}
 	p.segments++

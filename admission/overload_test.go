@@ -67,10 +67,10 @@ func TestPrebufferIsCounted(t *testing.T) {
 	for pause, want := range map[time.Duration]time.Duration{0: 10 * time.Second, 4 * time.Second: 0} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newTestGate(t)
-			names := []string{"v.m3u8", "1.ts", "2.ts", "3.ts", "4.ts"}
-			text := "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n" + strings.Join(names[1:], "\n#EXTINF:4,\n")
-			g.streams.Add("/live/v.m3u8", []byte(text+"\n"))
-			for _, name := range names {
+			g.streams.Add("/live/v.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n"+
+				"#EXTINF:4,\n1.ts\n#EXTINF:4,\n2.ts\n#EXTINF:4,\n3.ts\n#EXTINF:4,\n4.ts\n"))
+			g.streams.Add("/live/en.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:600\n#EXTINF:600,\nen.vtt\n"))
+			for _, name := range []string{"v.m3u8", "en.vtt", "1.ts", "2.ts", "3.ts", "4.ts"} {
 				ticket, err := g.admit(proxytest.NewViewer("http", "/live/"+name, 1))
 				proxytest.Must(t, err)
 				ticket.Close()

@@ -192,7 +192,7 @@ func (h history) capacity(target float64) float64 {
 }
 
 // ramp returns the number of newcomers that keep the CPU busy while the edge is well below its capacity. A start costs
-// as much as 5 to 15 s of playing, and room takes that for lasting load, so alone it would let a crowd that fits time out.
+// as much as 5 to 15 s of playing. room takes that for lasting load, and would let a crowd that fits time out.
 func (h history) ramp(target float64) int {
 	isPrebuffering := h.latest().audience.Prebuffered > h.last(shortWindow)[0].audience.Prebuffered
 	isFull := h.usage(interval) >= h.ceiling(target) && !isPrebuffering
