@@ -9,6 +9,7 @@ import (
 	"net"
 	"net/netip"
 	"runtime"
+	"runtime/pprof"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -71,12 +72,23 @@ func TestGosrtRepairsALossAfterASlowHandshake(t *testing.T) {
 	cfg.ConnectionTimeout, cfg.PeerIdleTimeout = proxytest.Timeout, proxytest.Timeout
 	caller, err := gosrt.Dial("srt", socket.LocalAddr().String(), cfg)
 	proxytest.Must(t, err)
-	defer caller.Close()
+	defer closeGosrt(t, caller)
 	proxytest.Must(t, (<-server.conns).Send(t.Context(), frame(0)))
 	got := make([]byte, maxPayload)
 	if _, err := io.ReadFull(caller, got); err != nil || !bytes.HasPrefix(frame(0), got) {
 		t.Errorf("the stream does not start with its first packet: %v", err)
 	}
+}
+
+// closeGosrt closes a caller, and waits for its reader. That may be left sending an error which only Read receives.
+func closeGosrt(t *testing.T, caller gosrt.Conn) {
+	caller.Close()
+	proxytest.Eventually(t, "gosrt's reader ends", func() bool {
+		caller.Read(make([]byte, maxPayload)) //nolint:errcheck // it is closed
+		var stacks bytes.Buffer
+		proxytest.Must(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))
+		return !bytes.Contains(stacks.Bytes(), []byte("gosrt.DialWithContext"))
+	})
 }
 
 func TestSlowDecision(t *testing.T) {
