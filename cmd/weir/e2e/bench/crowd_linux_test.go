@@ -39,7 +39,7 @@ const (
 func BenchmarkCrowd(b *testing.B) {
 	var capacity float64
 	b.Run("capacity", func(b *testing.B) { // the viewers that take 90% of the quota, measured without one
-		c := startCrowd(b)
+		c := startCrowd(b, newBinary(b))
 		capacity = 300 * crowdCores
 		for range 4 {
 			c.join(int(capacity)-len(c.viewers), 2*time.Second)
@@ -52,9 +52,7 @@ func BenchmarkCrowd(b *testing.B) {
 	})
 	for _, times := range []float64{1.5, 3, 10} {
 		b.Run(fmt.Sprint(times, "x"), func(b *testing.B) {
-			enterGroup := newCPUGroup(b)
-			c, early := startCrowd(b), int(0.6*capacity)
-			enterGroup(c.pid)
+			c, early := startCrowd(b, withCPUQuota(b, newBinary(b))), int(0.6*capacity)
 			c.join(early, 8*time.Second)
 			<-time.After(3 * time.Second)
 			began := time.Now()
@@ -67,8 +65,9 @@ func BenchmarkCrowd(b *testing.B) {
 	}
 }
 
-// newCPUGroup creates a cgroup with a quota of crowdCores. Its processes must end before the benchmark's cleanup.
-func newCPUGroup(b *testing.B) (enter func(pid int)) {
+// withCPUQuota returns a script that runs a binary in a cgroup with a quota of crowdCores, as a container does: Weir
+// looks up its cgroup at startup. The process must end before the benchmark's cleanup.
+func withCPUQuota(b *testing.B, binary string) (script string) {
 	own := cgroup.Of("cpu")
 	parent, quota := own.Root, "cpu.max" // in version 2, only the root may have both processes and children
 	if own.V1 {
@@ -79,9 +78,11 @@ func newCPUGroup(b *testing.B) (enter func(pid int)) {
 		b.Skipf("needs root and the CPU controller of cgroups: %v", err)
 	}
 	b.Cleanup(func() { proxytest.Must(b, os.Remove(dir)) })
-	write := func(name string, n int) { proxytest.Must(b, os.WriteFile(dir+"/"+name, []byte(strconv.Itoa(n)), 0)) }
-	write(quota, crowdCores*100_000)
-	return func(pid int) { write("cgroup.procs", pid) }
+	proxytest.Must(b, os.WriteFile(dir+"/"+quota, []byte(strconv.Itoa(crowdCores*100_000)), 0))
+	script = b.TempDir() + "/weir"
+	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >'%s/cgroup.procs' && exec '%s' \"$@\"\n", dir, binary)
+	proxytest.Must(b, os.WriteFile(script, text, 0o700))
+	return script
 }
 
 // A crowd is an edge and its viewers.
@@ -93,7 +94,7 @@ type crowd struct {
 	wg      sync.WaitGroup
 }
 
-func startCrowd(b *testing.B) *crowd {
+func startCrowd(b *testing.B, binary string) *crowd {
 	segment := make([]byte, crowdBytes)
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if path.Ext(r.URL.Path) == ".ts" {
@@ -110,7 +111,7 @@ func startCrowd(b *testing.B) *crowd {
 	b.Cleanup(origin.Close)
 	dir, addr := b.TempDir(), proxytest.ClosedAddr(b)
 	proxytest.Must(b, harness.WriteKeyPair(dir, "edge"))
-	weir, _ := startBuild(b, newBinary(b), "-origin", origin.URL, "-https", addr,
+	weir, _ := startBuild(b, binary, "-origin", origin.URL, "-https", addr,
 		"-tls.cert", dir+"/cert.pem", "-tls.key", dir+"/key.pem")
 	c := &crowd{ctx: b.Context(), pid: weir.pid, url: "https://" + addr + "/live/"}
 	b.Cleanup(c.wg.Wait)
