@@ -80,8 +80,7 @@ func TestFailoverReturnsToFirstOrigin(t *testing.T) {
 			withMemViewer(t, st, func(s *memViewer) {
 				s.receiveFor(5 * time.Second)
 				st.origins[1].crashOn(method)
-				st.origins[0].setState(dead)
-				st.origins[0].setState(healthy)
+				st.origins[0].restart()
 				s.receiveFor(5 * time.Second)
 				if s.gap > 2*packetInterval {
 					t.Errorf("%s: packets again after %v", method, s.gap)

@@ -171,9 +171,19 @@ func (a *memOrigin) setState(into originHealth) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.health = into
-	if into != dead {
-		return
+	if into == dead {
+		a.closeLinks()
 	}
+}
+
+// restart closes the origin's connections. No dial finds it dead, however the goroutines are scheduled.
+func (a *memOrigin) restart() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.closeLinks()
+}
+
+func (a *memOrigin) closeLinks() {
 	for _, c := range a.links {
 		c.Close()
 	}
