@@ -250,6 +250,7 @@ func TestFullOriginIsAvoided(t *testing.T) {
 					servers[0].setStream(stream, true)
 					servers[1].setStream(stream, true)
 					e.wantStatus(200, m, stream)
+					synctest.Wait() // a pull serves its viewer before it records the search
 				}
 				if n := servers[0].takeRequests(); n > 3 {
 					t.Errorf("the full origin got %d requests, want those of one viewer", n)
