@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/bluenviron/gortsplib/v4"
@@ -36,8 +37,9 @@ type vodPlayer struct {
 	next        int           // index of the next sample
 	end         time.Duration // position at which to stop
 
-	cancel context.CancelFunc // nil before the first start
-	done   chan struct{}      // closed when send has returned
+	cancel    context.CancelFunc // nil before the first start
+	done      chan struct{}      // closed when send has returned
+	isSending atomic.Bool
 }
 
 func newVODPlayer(s *gortsplib.ServerSession, st *stream, g *rtspHandler) *vodPlayer {
@@ -48,7 +50,7 @@ func newVODPlayer(s *gortsplib.ServerSession, st *stream, g *rtspHandler) *vodPl
 // play handles PLAY. Without a Range it resumes. With one it starts at the preceding keyframe (RFC 2326 §10.5).
 func (p *vodPlayer) play(req *base.Request) *base.Response {
 	want, given := req.Header["Range"]
-	if !given && p.isSending() {
+	if !given && p.isSending.Load() {
 		return okResponse()
 	}
 	var start, end time.Duration
@@ -115,6 +117,7 @@ func (p *packetizer) info(u *base.URL, path string, track int, at time.Duration)
 func (p *vodPlayer) start() {
 	ctx, cancel := context.WithCancel(context.Background())
 	p.cancel, p.done = cancel, make(chan struct{})
+	p.isSending.Store(true)
 	go p.send(ctx)
 }
 
@@ -126,16 +129,10 @@ func (p *vodPlayer) stop() {
 	}
 }
 
-func (p *vodPlayer) isSending() bool {
-	if p.cancel == nil {
-		return false
-	}
-	return !proxy.IsClosed(p.done)
-}
-
 // send sends the clip in real time. At the end it sends BYE and rewinds.
 func (p *vodPlayer) send(ctx context.Context) {
 	defer close(p.done)
+	defer p.isSending.Store(false)
 	begin := time.Now().Add(-p.clip.samples[p.next].at) // wall clock time of position 0
 	report := time.Time{}
 	for ; p.next < len(p.clip.samples) && p.clip.samples[p.next].at < p.end; p.next++ {
@@ -158,6 +155,7 @@ func (p *vodPlayer) send(ctx context.Context) {
 			report = now.Add(reportInterval)
 		}
 	}
+	p.isSending.Store(false) // a client may answer the BYE with PLAY at once
 	p.report(time.Now(), p.end, true)
 	p.next, p.end = 0, clipLength
 }
