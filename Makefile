@@ -220,7 +220,7 @@ bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk an
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
 .PHONY: bench-crowd
-bench-crowd: ## send an edge more HLS viewers than its CPU can serve, three times; needs root, and nine minutes
+bench-crowd: ## send an edge more HLS viewers than its CPU can serve, three times; needs root, and 12 minutes
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkCrowd$$' -benchtime 1x -count 3 -timeout 30m ./cmd/weir/e2e/bench
 
 .PHONY: bench-offload

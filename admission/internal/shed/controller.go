@@ -26,10 +26,6 @@ const (
 	maxViewerCost = 0.003
 	// maxDelay is the queueing delay at which no more viewers are admitted. Players stall at about three times that.
 	maxDelay = 120 * time.Millisecond
-	// Below lightLoad, delays are not caused by viewers, and a refusal would not shorten them.
-	lightLoad = 0.1
-	// availableFactor corrects CPUSample.Available, which also counts the waits of the runtime's own threads.
-	availableFactor = 1.4
 
 	// The fractions by which the audience may grow per shortWindow.
 	maxGrowth       = 2
@@ -69,6 +65,7 @@ type sample struct {
 	cpu       CPUSample
 	audience  Audience
 	ceilingAt time.Time // when the delay last reached maxDelay
+	supply    supply
 }
 
 // A history holds the samples of longWindow, the oldest first.
@@ -77,9 +74,12 @@ type history []sample
 // add returns h with a new sample.
 func (h history) add(s sample) history {
 	if len(h) > 0 {
-		s.ceilingAt = h.latest().ceilingAt
+		s.ceilingAt, s.supply = h.latest().ceilingAt, h.latest().supply
 	}
 	h = append(h, s).last(longWindow)
+	if h.isBacklogged() {
+		h[len(h)-1].supply = h.measureSupply()
+	}
 	if h.timeliness() == 0 {
 		h[len(h)-1].ceilingAt = s.at
 	}
@@ -120,9 +120,6 @@ func (h history) settled() int {
 	return n
 }
 
-// isLight reports whether the process has little to do.
-func (h history) isLight() bool { return h.load() < lightLoad*h.latest().cpu.Allowed }
-
 // load returns the number of CPUs that the settled viewers need.
 func (h history) load() float64 { return max(h.usage(shortWindow), h.usage(longWindow)) }
 
@@ -137,15 +134,15 @@ func (h history) timeliness() float64 {
 
 // spare returns the number of CPUs that are left for newcomers. target is a fraction of the allowed CPUs.
 func (h history) spare(target float64) float64 {
-	cpu, load := h.latest().cpu, h.load()
-	spare := target*cpu.Allowed - load
+	limit, load := h.limit(target), h.load()
+	spare := limit - load
 	switch {
-	case h.usage(interval) >= target*cpu.Allowed: // the last newcomers are still filling their buffers
+	case h.usage(interval) >= limit: // the last newcomers are still filling their buffers
 		return 0
 	case h.isLight():
 		return spare
 	}
-	return min(spare, max(target*cpu.Available-load, contendedGrowth*load))
+	return min(spare, max(target*h.latest().cpu.Available-load, contendedGrowth*load))
 }
 
 // room returns the number of viewers that fit beside the settled ones.
@@ -167,15 +164,6 @@ func (h history) newcomers(target float64) int {
 	unsettled := h.latest().audience.Viewers - h.settled()
 	room := int(math.Round(h.room(target)))
 	return max(min(room-unsettled, (room+2)/3), h.ramp(target))
-}
-
-// ceiling returns the number of CPUs that the process may use, and will probably get.
-func (h history) ceiling(target float64) float64 {
-	var available float64
-	for _, s := range h {
-		available = max(available, s.cpu.Available)
-	}
-	return target * min(h.latest().cpu.Allowed, availableFactor*available)
 }
 
 // capacity returns the number of viewers that the edge can serve once their starts are over. It divides the usage by
@@ -215,5 +203,5 @@ func (h history) mayFit(waiting int, target float64) bool {
 
 // spareHandshakes returns the number of handshakes to allow until the next sample, beyond those of the newcomers.
 func (h history) spareHandshakes() int {
-	return 1 + int(handshakeBudget*h.latest().cpu.Allowed*interval.Seconds()*h.timeliness())
+	return 1 + int(handshakeBudget*h.limit(1)*interval.Seconds()*h.timeliness())
 }

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 )
 
-// A workload describes a simulated edge with two CPUs. Costs are in CPUs.
+// A workload describes a simulated edge. Costs are in CPUs.
 type workload struct {
 	target    int
 	inputs    float64       // the cost without viewers
@@ -18,7 +18,9 @@ type workload struct {
 	prebuffer float64       // seconds of media that a viewer gets at once
 	handshake float64       // CPU seconds
 	lead      time.Duration // between its admission and its first media
-	available float64       // what other processes leave; 0 for all
+	allowed   float64       // 0 for two
+	available float64       // what other processes leave; 0 for two
+	isQuota   bool          // available is a quota that the edge cannot read, and notices only when it is throttled
 	batchable float64       // the fraction of a viewer's cost that is paid per write, not per byte
 }
 
@@ -38,7 +40,7 @@ type simulatedEdge struct {
 func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		w.available = cmp.Or(w.available, 2)
+		w.allowed, w.available = cmp.Or(w.allowed, 2), cmp.Or(w.available, 2)
 		e := &simulatedEdge{Shedder: New(Limits{CPU: w.target}, zap.NewNop()), workload: w, t: t}
 		e.Measure = func(time.Time) Utilization { return Utilization{} }
 		e.MeasureCPU, e.Audience = e.work, e.audience
@@ -75,7 +77,11 @@ func (e *simulatedEdge) work(time.Time) CPUSample {
 	}
 	delay := seconds(e.backlog / e.available)
 	e.longestDelay, e.wasUnready = max(e.longestDelay, delay), e.wasUnready || e.Ready() != nil
-	return CPUSample{Used: seconds(e.used), Allowed: 2, Available: e.available * 0.7, Delay: delay}
+	apparent := e.available
+	if e.isQuota && delay == 0 {
+		apparent = e.allowed
+	}
+	return CPUSample{Used: seconds(e.used), Allowed: e.allowed, Available: apparent * 0.7, Delay: delay}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -173,6 +179,38 @@ func TestEdgeFindsItsCapacity(t *testing.T) {
 	f("a busy neighbor", workload{target: 95, available: 1, viewer: 0.001, prebuffer: 5}, 800, 1020)
 	f("batching", workload{target: 95, viewer: 0.001, batchable: 0.7}, 3000, 6000)
 	f("RTSP that gains little by batching", workload{target: 95, viewer: 0.001, batchable: 0.2}, 1900, 2500)
+}
+
+// The simulated load is perfectly even, so the quota shows only once the edge has just passed it.
+func TestEdgeFindsAQuotaThatItCannotRead(t *testing.T) {
+	for allowed, quota := range map[float64]float64{2: 0.25, 4: 2, 64: 1} {
+		w := workload{target: 95, allowed: allowed, available: quota, isQuota: true, viewer: 0.001, prebuffer: 5}
+		capacity := int(quota / w.viewer)
+		simulate(t, w, func(e *simulatedEdge) {
+			e.arrive(capacity*6/10, time.Minute)
+			e.arrive(capacity*20, time.Minute)
+			if e.admitted > capacity*101/100 || e.admitted < capacity*9/10 || e.longestDelay > 1500*time.Millisecond {
+				t.Errorf("%+v: %d viewers of %d, and media was %v late", w, e.admitted, capacity, e.longestDelay)
+			}
+		})
+	}
+}
+
+// A short job on the same machine looks most like such a quota.
+func TestCrowdIsAdmittedAfterABriefShortage(t *testing.T) {
+	simulate(t, workload{target: 95, viewer: 0.001, prebuffer: 5}, func(e *simulatedEdge) {
+		e.arrive(300, time.Minute)
+		for _, available := range []float64{0.2, 2} {
+			e.mu.Lock()
+			e.available = available
+			e.mu.Unlock()
+			<-time.After(time.Second)
+		}
+		e.arrive(700, 5*time.Second)
+		if e.failed > 0 || e.longestDelay < maxDelay {
+			t.Errorf("%d refused after a delay of %v", e.failed, e.longestDelay)
+		}
+	})
 }
 
 // A crowd that is a little too large looks most like one that fits.

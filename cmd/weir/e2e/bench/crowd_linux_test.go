@@ -52,22 +52,32 @@ func BenchmarkCrowd(b *testing.B) {
 	})
 	for _, times := range []float64{1.5, 3, 10} {
 		b.Run(fmt.Sprint(times, "x"), func(b *testing.B) {
-			c, early := startCrowd(b, withCPUQuota(b, newBinary(b))), int(0.6*capacity)
-			c.join(early, 8*time.Second)
-			<-time.After(3 * time.Second)
-			began := time.Now()
-			c.join(int(times*capacity)-early, 5*time.Second)
-			settled := <-time.After(12 * time.Second)
-			<-time.After(20 * time.Second)
-			b.ReportMetric(100*countPlayingSince(c.viewers, settled)/capacity, "%whole/capacity")
-			b.ReportMetric(100*countPlayingSince(c.viewers[:early], began)/float64(early), "%early-kept")
+			startCrowd(b, inGroup(b, newCPUGroup(b), newBinary(b))).rush(b, capacity, times)
 		})
 	}
+	b.Run("3x-hidden-quota", func(b *testing.B) { // Weir looks up its cgroup at startup
+		procs := newCPUGroup(b)
+		c := startCrowd(b, newBinary(b))
+		proxytest.Must(b, os.WriteFile(procs, []byte(strconv.Itoa(c.pid)), 0))
+		c.rush(b, capacity, 3)
+	})
 }
 
-// withCPUQuota returns a script that runs a binary in a cgroup with a quota of crowdCores, as a container does: Weir
-// looks up its cgroup at startup. The process must end before the benchmark's cleanup.
-func withCPUQuota(b *testing.B, binary string) (script string) {
+func (c *crowd) rush(b *testing.B, capacity, times float64) {
+	early := int(0.6 * capacity)
+	c.join(early, 8*time.Second)
+	<-time.After(3 * time.Second)
+	began := time.Now()
+	c.join(int(times*capacity)-early, 5*time.Second)
+	settled := <-time.After(12 * time.Second)
+	<-time.After(20 * time.Second)
+	b.ReportMetric(100*countPlayingSince(c.viewers, settled)/capacity, "%whole/capacity")
+	b.ReportMetric(100*countPlayingSince(c.viewers[:early], began)/float64(early), "%early-kept")
+}
+
+// newCPUGroup creates a cgroup with a quota of crowdCores, and returns the file that lists its processes. They must end
+// before its cleanup.
+func newCPUGroup(b *testing.B) (procs string) {
 	own := cgroup.Of("cpu")
 	parent, quota := own.Root, "cpu.max" // in version 2, only the root may have both processes and children
 	if own.V1 {
@@ -79,8 +89,13 @@ func withCPUQuota(b *testing.B, binary string) (script string) {
 	}
 	b.Cleanup(func() { proxytest.Must(b, os.Remove(dir)) })
 	proxytest.Must(b, os.WriteFile(dir+"/"+quota, []byte(strconv.Itoa(crowdCores*100_000)), 0))
+	return dir + "/cgroup.procs"
+}
+
+// inGroup returns a script that starts a binary in a cgroup, as a container does.
+func inGroup(b *testing.B, procs, binary string) (script string) {
 	script = b.TempDir() + "/weir"
-	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >'%s/cgroup.procs' && exec '%s' \"$@\"\n", dir, binary)
+	text := fmt.Appendf(nil, "#!/bin/sh\necho $$ >'%s' && exec '%s' \"$@\"\n", procs, binary)
 	proxytest.Must(b, os.WriteFile(script, text, 0o700))
 	return script
 }
