@@ -146,7 +146,7 @@ func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	for _, g := range flagGroups {
 		prefixes = append(prefixes, g.prefixes...)
 	}
-	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z-]+)`)
+	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z][a-z0-9-]*)`)
 	edgeFlags, agentFlags := edge.NewConfig("weir").Flags, agent.NewConfig().Flags
 	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)

@@ -158,7 +158,7 @@ func (f *Front) bind() (err error) {
 		{&f.rtsp, "rtsp", f.cfg.RTSP, nil},
 		{&f.http, "http", f.cfg.HTTP, nil},
 		{&f.rtsps, "rtsps", f.cfg.RTSPS, f.certs.tlsConfig(optional)},
-		{&f.https, "https", f.cfg.HTTPS, f.certs.tlsConfig(optional, "h2", "http/1.1")},
+		{&f.https, "https", f.cfg.HTTPS, f.certs.tlsConfig(optional, f.cfg.httpsProtocols()...)},
 	} {
 		if *b.to, err = f.listen(b.protocol, b.addr, b.tls); err != nil {
 			return err

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -16,6 +17,8 @@ type Options struct {
 	HTTP, RTSP string // default :8080 and :8554
 	// HTTPS and RTSPS are the listen addresses for TLS.
 	HTTPS, RTSPS string // disabled by default
+	// DisableHTTP2 makes the HTTPS listener offer only HTTP/1.1.
+	DisableHTTP2 bool
 	// Protocols are the listeners of other protocols; see Declare.
 	Protocols []*ProtocolListener
 	// Cert and Key name the PEM files of the certificate chain and the private key. They are reloaded when they change.
@@ -51,6 +54,9 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.HTTP, "http", ":8080", "listen `address` for HTTP viewers. Empty disables it")
 	fs.StringVar(&o.RTSP, "rtsp", ":8554", "listen `address` for RTSP viewers. Empty disables it")
 	fs.StringVar(&o.HTTPS, "https", "", "listen `address` for HTTPS viewers, with HTTP/2. Empty disables it")
+	fs.Var((*negatedFlag)(&o.DisableHTTP2), "https.http2",
+		"offer HTTP/2 on -https. With false, viewers use HTTP/1.1, which needs less CPU, but a browser then makes "+
+			"only six requests at a time, and LL-HLS on Apple's devices needs HTTP/2")
 	fs.StringVar(&o.RTSPS, "rtsps", "",
 		"listen `address` for RTSPS (RTSP over TLS) viewers, usually :8322. Empty disables it")
 	fs.StringVar(&o.Cert, "tls.cert", "",
@@ -89,6 +95,28 @@ func Flags(fs *flag.FlagSet) *Options {
 		"how long viewers may stay after -drain.delay. During the last tenth, the remaining ones are "+
 			"disconnected one by one")
 	return o
+}
+
+// A negatedFlag is a boolean flag that stores the opposite of its value, so that the zero value stands for true.
+type negatedFlag bool
+
+// IsBoolFlag reports to the flag parser that the flag can stand without a value.
+func (f *negatedFlag) IsBoolFlag() bool { return true }
+
+// Get implements [flag.Getter].
+func (f *negatedFlag) Get() any { return !bool(*f) }
+
+// String implements [flag.Value].
+func (f *negatedFlag) String() string { return fmt.Sprint(f.Get()) }
+
+// Set implements [flag.Value].
+func (f *negatedFlag) Set(text string) error {
+	value, err := strconv.ParseBool(text)
+	if err != nil {
+		return err
+	}
+	*f = negatedFlag(!value)
+	return nil
 }
 
 // Validate returns all configuration errors, each with the name of its flag.
@@ -147,6 +175,14 @@ func (o *Options) Validate() error {
 // hasTLS reports whether a TLS listener is enabled.
 func (o *Options) hasTLS() bool {
 	return o.HTTPS != "" || o.RTSPS != "" || slices.ContainsFunc(o.Protocols, (*ProtocolListener).usesTLS)
+}
+
+// httpsProtocols returns the HTTP versions that the HTTPS listener offers in ALPN, in order of preference.
+func (o *Options) httpsProtocols() []string {
+	if o.DisableHTTP2 {
+		return []string{"http/1.1"}
+	}
+	return []string{"h2", "http/1.1"}
 }
 
 // Trusted returns the addresses of all trusted proxies and load balancers.

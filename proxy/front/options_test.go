@@ -30,6 +30,10 @@ func TestFlags(t *testing.T) {
 	def := Options{HTTP: ":8080", RTSP: ":8554", ClientAuth: "require",
 		FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainNotice: 5 * time.Second, DrainTimeout: 5 * time.Minute}
 	f("", def)
+	f("-https.http2", def)
+	http1 := def
+	http1.DisableHTTP2 = true
+	f("-https.http2=false", http1)
 	def.HTTP, def.DrainNotice = "", 0
 	f("-http= -drain.notice 0s", def)
 	f("-http= -rtsp :1 -front.first-byte 2s -front.idle 3s -drain.notice 4s -drain.timeout 0s",
