@@ -157,7 +157,10 @@ func (rh *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn
 // A reloadableFastHandler is a reloadableHandler that also offers the proxy.FastHandler fast path.
 type reloadableFastHandler struct{ *reloadableHandler }
 
-var _ proxy.FastHandler = reloadableFastHandler{}
+var _ proxy.ExtendedFastHandler = reloadableFastHandler{}
+
+// ExtendedHandler implements proxy.ExtendedFastHandler.
+func (h reloadableFastHandler) ExtendedHandler() proxy.FastHandler { return h }
 
 // Hit implements proxy.FastHandler.
 func (h reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {

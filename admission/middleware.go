@@ -112,13 +112,16 @@ type fastMiddleware struct {
 
 var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
-// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a token or a check for live
-// content. A cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
+// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie or a check for live content. A
+// cached playlist needs no parsing, because it went through ServeHTTP when it was fetched.
 func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
-	if p.Viewer.Recorded || !p.Head && m.canPace(p.Viewer, k) || cookieFor(m.cookie, p.Viewer, k) != nil ||
-		m.playlistToken(p.Viewer, p.Path) != "" {
+	isPaced := !p.Head && m.canPace(p.Viewer, k)
+	if p.Viewer.Recorded || isPaced || cookieFor(m.cookie, p.Viewer, k) != nil {
 		return nil
 	}
-	return m.hitter.Hit(p)
+	if token := m.playlistToken(p.Viewer, p.Path); token != "" {
+		return m.hitWithToken(p, token)
+	}
+	return p.OfferTo(m.hitter)
 }

@@ -30,8 +30,8 @@ func newProxiedStreams(x *manifest.Index) *proxiedStreams {
 	return &proxiedStreams{Index: x, declared: declaration.NewIndex(), seed: maphash.MakeSeed()}
 }
 
-// isRepeated reports whether it has recently been called with the same arguments. Compressed responses miss the fast
-// path, so every cache hit would otherwise be decoded.
+// isRepeated reports whether it has recently been called with the same arguments. Every compressed cache hit that
+// misses the fast path would otherwise be decoded.
 func (s *proxiedStreams) isRepeated(path string, body []byte) bool {
 	sum := maphash.String(s.seed, path) ^ maphash.Bytes(s.seed, body)
 	return s.recent[sum%uint64(len(s.recent))].Swap(sum) == sum

@@ -20,11 +20,17 @@ import (
 // the query of the playlist URL when they resolve those URIs. URIs with a host are left unchanged, so that the token
 // does not leak to another server.
 func addTokenToHLS(playlist []byte, name, token string) []byte {
-	return manifesturi.ReplaceInHLS(playlist, func(uri string) string { return withToken(uri, name, token) })
+	escaped := url.QueryEscape(token)
+	return manifesturi.ReplaceInHLS(playlist, func(uri string) string { return withParameter(uri, name, escaped) })
 }
 
-// withToken appends name=token to the query of uri, unless uri may name another host or already has the parameter.
+// withToken is withParameter for a token that is not escaped yet.
 func withToken(uri, name, token string) string {
+	return withParameter(uri, name, url.QueryEscape(token))
+}
+
+// withParameter appends name=value to the query of uri, unless uri may name another host or already has the parameter.
+func withParameter(uri, name, value string) string {
 	if uri == "" || manifesturi.MayNameHost(uri) {
 		return uri
 	}
@@ -42,7 +48,7 @@ func withToken(uri, name, token string) string {
 			return uri
 		}
 	}
-	return base + sep + name + "=" + url.QueryEscape(token) + fragment
+	return base + sep + name + "=" + value + fragment
 }
 
 // addTokenToMPD is addTokenToHLS for a DASH manifest (ISO/IEC 23009-1 §5.3.9). A manifest that might resolve its URIs
@@ -98,22 +104,86 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 		r.Header.Del(name)
 	}
 	c := &playlistTokenInjector{
-		ResponseWriter: rw, name: m.tokenParam, token: token, path: r.URL.Path,
-		grant: proxy.ViewerFrom(r.Context()).Grant.(*credentials.Grant),
-		head:  r.Method == http.MethodHead, isMPD: isMPD(r.URL.Path),
+		ResponseWriter: rw, head: r.Method == http.MethodHead,
+		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, token),
 	}
 	m.serve(c, r)
 	c.finish()
+}
+
+// maxFastRewrite is the size in bytes of the longest playlist that gets a token on the fast path, which holds the whole
+// result until it is sent.
+const maxFastRewrite = 16 << 10
+
+// hitWithToken is serveWithToken for the fast path.
+func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy.FastResponse {
+	if p.Head || len(token) > maxCookie {
+		return nil
+	}
+	whole := *p
+	whole.AcceptEncoding, whole.Range = "", ""
+	whole.IsExtended = true
+	whole.RewriteLimit = maxFastRewrite
+	h := whole.OfferTo(m.hitter)
+	if h == nil || !bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
+		return h
+	}
+	text := m.newTokenRewriter(p.Viewer, p.Path, token).rewrite(bytes.Join(h.Body, nil))
+	h.Body = append(h.Body[:0], text)
+	h.ZeroCopy, h.IsShared = false, false
+	h.Header = rewrittenHeader(h.Header, len(text))
+	return h
+}
+
+// bodyHeaders describe the bytes of a body, and are removed when it is rewritten.
+var bodyHeaders = []string{
+	"Content-Length", "Accept-Ranges", "Etag", "Last-Modified", "Content-Md5", "Repr-Digest", "Content-Digest",
+}
+
+// rewrittenHeader overwrites the header of a FastResponse with that for a body of the given size that has a token.
+func rewrittenHeader(header []byte, size int) []byte {
+	kept := header[:0]
+	for line := range bytes.Lines(header[:len(header)-len("\r\n")]) {
+		name, _, _ := bytes.Cut(line, []byte(":"))
+		if !slices.Contains(bodyHeaders, string(name)) {
+			kept = append(kept, line...)
+		}
+	}
+	kept = strconv.AppendInt(append(kept, "Content-Length: "...), int64(size), 10)
+	return cachecontrol.MarkPrivateEncoded(append(kept, "\r\n\r\n"...))
+}
+
+// A tokenRewriter adds a viewer's token to the URIs of the playlist or MPD at path.
+type tokenRewriter struct {
+	name, token string
+	path        string
+	grant       *credentials.Grant
+	isMPD       bool
+}
+
+func (m *middleware) newTokenRewriter(v *proxy.Viewer, path, token string) tokenRewriter {
+	grant := v.Grant.(*credentials.Grant)
+	return tokenRewriter{name: m.tokenParam, token: token, path: path, grant: grant, isMPD: isMPD(path)}
+}
+
+func (t tokenRewriter) rewrite(text []byte) []byte {
+	switch {
+	case t.isMPD:
+		return addTokenToMPD(text, t.name, t.grant.TokenForMPD(t.path, text))
+	case !t.grant.IsForManifest():
+		return addTokenToHLS(text, t.name, t.token)
+	}
+	return manifesturi.ReplaceInHLS(text, func(uri string) string {
+		return withToken(uri, t.name, t.grant.TokenFor(t.path, uri))
+	})
 }
 
 // A playlistTokenInjector is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error
 // responses and bodies that cannot be decoded pass through.
 type playlistTokenInjector struct {
 	http.ResponseWriter
-	name, token string
-	path        string
-	grant       *credentials.Grant
-	head, isMPD bool
+	tokenRewriter
+	head bool
 
 	wroteHeader, buffering bool
 	isGzip                 bool // the origin has compressed the body unasked, as a bucket does that stores it so
@@ -138,9 +208,7 @@ func (i *playlistTokenInjector) WriteHeader(code int) {
 		i.ResponseWriter.WriteHeader(code)
 		return
 	}
-	for _, name := range []string{
-		"Content-Length", "Accept-Ranges", "Etag", "Last-Modified", "Content-Md5", "Repr-Digest", "Content-Digest",
-	} {
+	for _, name := range bodyHeaders {
 		h.Del(name)
 	}
 	cachecontrol.MarkPrivate(h) // the body has the token
@@ -202,18 +270,6 @@ func (i *playlistTokenInjector) FlushError() error {
 		return nil
 	}
 	return http.NewResponseController(i.ResponseWriter).Flush()
-}
-
-func (i *playlistTokenInjector) rewrite(text []byte) []byte {
-	switch {
-	case i.isMPD:
-		return addTokenToMPD(text, i.name, i.grant.TokenForMPD(i.path, text))
-	case !i.grant.IsForManifest():
-		return addTokenToHLS(text, i.name, i.token)
-	}
-	return manifesturi.ReplaceInHLS(text, func(uri string) string {
-		return withToken(uri, i.name, i.grant.TokenFor(i.path, uri))
-	})
 }
 
 func (i *playlistTokenInjector) finish() {

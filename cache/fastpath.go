@@ -1,26 +1,21 @@
 package cache
 
 import (
-	"net"
 	"net/http"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
 
-	"weir/cache/internal/cors"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
 )
 
-var _ proxy.FastHandler = (*Cache)(nil)
+var _ proxy.ExtendedFastHandler = (*Cache)(nil)
 
 // maxHitChunks is the most chunks that a fast-path response pins. Longer objects go through ServeHTTP, which pins only
 // the chunk being written.
@@ -33,26 +28,24 @@ const maxUntrackedSize = 256 << 10
 // minZeroCopySize is the size in bytes from which a body is cheaper to send by reference than to copy.
 const minZeroCopySize = 64 << 10
 
-// A serializedHeader is the serialized response header for one objectMetadata, without Age and Cache-Status, which
-// change with each hit.
-type serializedHeader struct {
-	meta     *objectMetadata
-	decision cachingDecision
-	text     []byte // nil if the object cannot use the fast path
-	corsAt   int    // offset of the CORS headers for all sites, which end text
-}
-
 // A fastPathResponse is a pooled proxy.FastResponse with its buffers.
 type fastPathResponse struct {
 	proxy.FastResponse
-	cache  *Cache
-	ticket proxy.Ticket
-	buf    []byte
-	bufs   [maxHitChunks][]byte
-	pinned []*store.Chunk
-	size   int64 // its share of fastPathResponsePool.bytes
-	filled int64 // see store.Object.TakeFilled
-	failed bool  // the response has an error status
+	cache    *Cache
+	ticket   proxy.Ticket
+	buf      []byte
+	bufs     [maxHitChunks][]byte
+	pinned   []*store.Chunk
+	size     int64 // of the body
+	reserved int64 // its share of fastPathResponsePool.bytes
+	filled   int64 // see store.Object.TakeFilled
+	failed   bool  // the response has an error status
+
+	meta *objectMetadata
+	plan responseBodyPlan
+
+	request http.Header // the headers of the request that select the plan
+	values  [5]string   // of request
 }
 
 // A fastPathResponsePool recycles fastPathResponses, and counts the bytes pinned by those being sent.
@@ -79,78 +72,92 @@ func (p *fastPathResponsePool) dateField(now time.Time) string {
 
 func newFastHitPool(c *Cache) fastPathResponsePool {
 	return fastPathResponsePool{pool: &sync.Pool{New: func() any {
-		h := &fastPathResponse{cache: c}
+		h := &fastPathResponse{cache: c, request: http.Header{}}
 		h.Done = h.done
 		return h
 	}}}
 }
 
-// Hit implements proxy.FastHandler. It serves objects that are fresh, complete in RAM and the same for all viewers,
-// with the same response as ServeHTTP.
+// ExtendedHandler implements proxy.ExtendedFastHandler.
+func (c *Cache) ExtendedHandler() proxy.FastHandler { return c }
+
+// Hit implements proxy.FastHandler. It serves objects that are fresh, in RAM and the same for all viewers, with the
+// same response as ServeHTTP.
 func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.fastLookupRequest(p)
 	if !ok {
 		return nil
 	}
+	h := c.fastPath.pool.Get().(*fastPathResponse)
+	h.setRequest(p)
+	if p.CacheControl != "" {
+		q.directives = c.playerDirectives(h.request, p.Path, q.key)
+	}
 	now := time.Now()
 	f := c.lookup(&q, now)
-	o, m := f.object, f.meta
-	if f.usability != rules.Usable || !c.canUseFastPath(m, now) || m.outlivesPlainReload(p.Query) {
-		return nil
-	}
-	if (m.NeedsQuery || f.denial != sharing.NotDenied) && p.Query != q.key.Query {
-		return nil
-	}
-	if c.lacksCookie(m) || c.mayLackTokens(m, q.key, p.Query) {
-		return nil
-	}
-	if m.isFailure() && !c.sharing.IsPublic(q.key, q.path) { // see mayNeedOwn
-		return nil
-	}
-	header := c.cachedHeader(o, m, c.decisionOn(m, p.Query, &q.options))
-	text, corsFields := header.text, []byte(nil)
-	if text == nil {
-		return nil
-	}
-	if p.Origin != "" && header.corsAt < len(text) && (m.CORSBySite || p.Viewer.Cookie != "" || m.Status >= 400) {
-		g, isFresh := c.grants.Known(cors.NewScope(p.Origin, q.key.Host(), p.Path), now)
-		if !isFresh && m.Status < 400 { // as in grantFor
-			return nil
-		}
-		if g != nil {
-			text, corsFields = text[:header.corsAt], g.Text
-		}
-	}
-	h := c.fastPath.pool.Get().(*fastPathResponse)
-	if !p.Head && !(h.reserve(m.Size) && h.pin(o, m)) || !h.admit(p) {
+	if !c.canUseFastPath(&q, &f, now) || !h.prepare(&q, &f, now) {
 		h.release()
 		return nil
 	}
+	h.count(&q, now)
+	return &h.FastResponse
+}
+
+// setRequest fills h.request without allocating.
+func (h *fastPathResponse) setRequest(p *proxy.FastRequest) {
+	h.values = [...]string{p.AcceptEncoding, p.CacheControl, p.IfModifiedSince, p.IfNoneMatch, p.Range}
+	for i, name := range [...]string{"Accept-Encoding", "Cache-Control", "If-Modified-Since", "If-None-Match", "Range"} {
+		if h.values[i] != "" {
+			h.request[name] = h.values[i : i+1]
+		}
+	}
+}
+
+// prepare sets the header and the body, and admits the viewer. It returns false if the request needs ServeHTTP.
+func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.Time) bool {
+	p, b := q.fast, &h.plan
+	method := http.MethodGet
+	if p.Head {
+		method = http.MethodHead
+	}
+	h.meta = f.meta
+	h.cache.planBody(b, f.meta, method, h.request)
+	b.o = f.object
+	if b.isGzip {
+		b.setGzipped(b.o.ReadyGzipped())
+		if b.gzipped == nil { // ServeHTTP compresses it
+			return false
+		}
+		h.pinned = append(h.pinned, b.gzipped)
+	}
+	if !h.setHeader(q, now) {
+		return false
+	}
+	hasBody := !p.Head && b.code != http.StatusNotModified
+	if hasBody && !h.pinBody() {
+		return false
+	}
+	if !h.admit(p) {
+		return false
+	}
 	h.ZeroCopy = h.size >= minZeroCopySize && !p.Viewer.Secure && h.lend()
+	return true
+}
+
+// count records an admitted hit.
+func (h *fastPathResponse) count(q *lookupRequest, now time.Time) {
+	c, o, m := h.cache, h.plan.o, h.meta
 	h.failed = m.Status >= http.StatusBadRequest
-	h.filled = o.TakeFilled()
+	if h.size > 0 {
+		h.filled = o.TakeFilled()
+	}
 	c.touch(o, m, now)
-	c.noteAccepted(o, m, p.Viewer.Addr.Addr(), now)
-	if m.Class == media.Segment {
-		c.offload.CountShared(q.key.Host(), p.Path, h.size)
+	c.noteAccepted(o, m, q.fast.Viewer.Addr.Addr(), now)
+	if m.Class == media.Segment && h.size > 0 {
+		c.offload.CountShared(q.key.Host(), q.path, h.size)
 	}
 	c.metrics.countHit(m.Status)
 	proxy.CountDelivery(h.ticket, proxy.CacheHit)
-	b := append(append(h.buf[:0], text...), corsFields...)
-	if header.decision.isKeptByRule {
-		b = append(b, c.fastPath.dateField(now)...)
-	} else {
-		b = strconv.AppendInt(append(b, "Age: "...), int64(m.age(now)/time.Second), 10)
-	}
-	b = append(b, "\r\nCache-Status: "...)
-	for _, before := range m.Header["Cache-Status"] {
-		b = append(append(b, before...), ", "...)
-	}
-	r := cacheStatus{hit: true}
-	r.setLifetimes(m, now)
-	h.buf = append(r.appendMember(b, c.id), "\r\n\r\n"...)
-	h.Header = h.buf
-	return &h.FastResponse
 }
 
 // fastLookupRequest builds the lookup for a fast-path request. It returns false if the request needs net/http.
@@ -159,6 +166,9 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 		return q, false // a trailing "?" is a different key
 	}
 	if p.Viewer.UserAgent == warmUserAgent {
+		return q, false
+	}
+	if p.IsExtended && !sharing.IsMediaName(p.Path) { // see tryServeDocument
 		return q, false
 	}
 	host := ""
@@ -174,50 +184,57 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	return q, true
 }
 
-// canUseFastPath reports whether the object is complete and every viewer gets the same bytes of it.
-func (c *Cache) canUseFastPath(m *objectMetadata, now time.Time) bool {
-	return m.Size >= 0 && !(m.isGzipSize() && c.canGzip(m)) && !c.isRejectedAsFrozen(m, now)
+// canUseFastPath reports whether f, the result of the lookup q, can be served without waiting or asking the origin.
+func (c *Cache) canUseFastPath(q *lookupRequest, f *lookupResult, now time.Time) bool {
+	p, m := q.fast, f.meta
+	switch {
+	case f.usability != rules.Usable, m.Size < 0, c.isRejectedAsFrozen(m, now), m.outlivesPlainReload(p.Query):
+		return false
+	case (m.NeedsQuery || f.denial != sharing.NotDenied) && p.Query != q.key.Query:
+		return false
+	case c.lacksCookie(m), c.mayLackTokens(m, q.key, p.Query):
+		return false
+	case m.isFailure() && !c.sharing.IsPublic(q.key, q.path): // see mayNeedOwn
+		return false
+	}
+	return !p.IsExtended || c.canServeExtended(q, f)
 }
 
-// cachedHeader returns the serialized header for m, rendering it on first use.
-func (c *Cache) cachedHeader(o *object, m *objectMetadata, d cachingDecision) *serializedHeader {
-	if h := o.header.Load(); h != nil && h.meta == m && h.decision == d {
-		return h
+// canServeExtended has the further conditions of canUseFastPath for an extended request.
+func (c *Cache) canServeExtended(q *lookupRequest, f *lookupResult) bool {
+	p, m := q.fast, f.meta
+	switch {
+	case m.Status != http.StatusOK, f.denial != sharing.NotDenied, m.isPersonal():
+		return false
+	case p.RewriteLimit > 0 && (m.Size > p.RewriteLimit || m.Header["Content-Encoding"] != nil):
+		return false
+	case p.Range != "": // see isRangePastEnd and lookupRange
+		return rules.IsSimpleRangeWithin(p.Range, m.Size) && !c.live.HasRanges(q.key.ID)
 	}
-	text := c.renderHeader(m, d)
-	h := &serializedHeader{m, d, text, len(text)}
-	if text != nil && c.hasMediaRules(m.Class) {
-		fields := http.Header{}
-		cors.SetHeaders(fields, nil, m.CORSBySite)
-		h.text = forward.AppendFields(text, fields)
-	}
-	o.header.Store(h)
-	return h
+	return true
 }
 
-// renderHeader serializes the status line and the constant headers (RFC 9112 §4, §5). It returns nil if they need
-// net/http.
-func (c *Cache) renderHeader(m *objectMetadata, d cachingDecision) []byte {
-	status := http.StatusText(m.Status)
-	if status == "" || m.Status < 200 || m.Status == http.StatusNoContent {
-		return nil
-	}
-	headers := http.Header{}
-	c.setCommonHeader(headers, m)
-	d.apply(headers)
-	delete(headers, "Cache-Status")
-	delete(headers, "Age")
-	delete(headers, outcome.IDHeader) // older releases have stored it
-	headers["Content-Length"] = []string{strconv.FormatInt(m.Size, 10)}
-	return forward.AppendFields([]byte("HTTP/1.1 "+strconv.Itoa(m.Status)+" "+status+"\r\n"), headers)
-}
-
-// pin keeps all chunks of o in RAM while the response is sent. It returns false if any chunk is incomplete or not in
+// pinBody sets the body, and keeps its chunks in RAM while it is sent. It returns false if one is incomplete or not in
 // RAM.
-func (h *fastPathResponse) pin(o *object, m *objectMetadata) (ok bool) {
-	var bufs [][]byte
-	h.pinned, bufs, ok = o.PinAll(&m.BaseMetadata, h.pinned, h.bufs[:0])
-	h.Body = net.Buffers(bufs)
+func (h *fastPathResponse) pinBody() (ok bool) {
+	b, m := &h.plan, &h.meta.BaseMetadata
+	h.size = b.length
+	switch b.form() {
+	case gzipForm:
+		h.Body = append(h.bufs[:0], b.gzipped.Bytes())
+		return h.reserve(b.length)
+	case rangeForm:
+		r := b.ranges[0]
+		start := r.From - r.From%m.Chunk
+		end := min((r.To+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
+		if h.reserve(end - start) {
+			h.pinned, h.Body, ok = b.o.PinRange(m, r.From, r.To, h.pinned, h.bufs[:0])
+		}
+	default:
+		if h.reserve(m.Size) {
+			h.pinned, h.Body, ok = b.o.PinAll(m, h.pinned, h.bufs[:0])
+		}
+	}
 	return ok
 }
 
@@ -238,7 +255,7 @@ func (h *fastPathResponse) reserve(n int64) bool {
 		c.fastPath.bytes.Add(-n)
 		return false
 	}
-	h.size = n
+	h.reserved = n
 	return true
 }
 
@@ -252,19 +269,29 @@ func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastPathResponse) done(n int64) {
-	h.buf = h.Header // the front may have grown it
+	h.buf = h.Header   // the front may have grown it
+	n = min(n, h.size) // tokens that were added to the body do not count
 	h.cache.metrics.countSent(h.ticket, n, h.filled, h.failed)
 	if h.failed {
 		h.ticket.Failed()
 	}
 	h.ticket.Close()
 	h.cache.metrics.fromRAM.add(n)
+	if n == h.size {
+		h.cache.prefetchAfterRange(h.plan.o, h.meta, h.plan.contentRange)
+	}
 	h.release()
 }
 
 func (h *fastPathResponse) release() {
-	h.cache.fastPath.bytes.Add(-h.size)
+	h.cache.fastPath.bytes.Add(-h.reserved)
 	h.size = 0
+	h.reserved = 0
+	h.filled = 0
+	h.meta = nil
+	h.plan = responseBodyPlan{}
+	clear(h.request)
+	clear(h.values[:])
 	for _, c := range h.pinned {
 		c.Unpin()
 	}

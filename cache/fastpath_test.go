@@ -136,6 +136,56 @@ func TestFastPathDeclines(t *testing.T) {
 	})
 }
 
+// What players send takes the fast path, unless the origin has to be asked.
+func TestFastPathServesPlayers(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		segment := randomBytes(600_000)
+		list := "#EXTM3U\n#EXT-X-TARGETDURATION:2\n" + strings.Repeat("#EXTINF:2,\na.ts\n", 500) + "#EXT-X-ENDLIST\n"
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			body := segment
+			if req.URL.Path == "/a.m3u8" {
+				body = list
+			}
+			serveText(body, "Cache-Control", "max-age=600", "Etag", `"a"`)(w, req)
+		})
+		r.get("/a.m3u8", "Accept-Encoding", "identity")
+		r.get("/a.ts")
+		r.get("/other/b.ts")
+		synctest.Wait() // let the fills end
+		const declined = ""
+		f := func(p proxy.FastRequest, wantStatus, wantBody string) {
+			t.Helper()
+			p.IsExtended = true
+			p.Viewer = &proxy.Viewer{Path: p.Path}
+			var status, body string
+			if h := p.OfferTo(r.Cache); h != nil {
+				status, body = strings.Fields(string(h.Header))[1], string(bytes.Join(h.Body, nil))
+				h.Done(int64(len(body)))
+			}
+			if status != wantStatus || body != wantBody {
+				t.Errorf("%+v: %q with %d bytes, want %q with %d", p, status, len(body), wantStatus, len(wantBody))
+			}
+			if n := r.fastPath.bytes.Load(); n != 0 {
+				t.Errorf("%+v: %d bytes stay reserved", p, n)
+			}
+		}
+		f(proxy.FastRequest{Path: "/a.m3u8", IfNoneMatch: `W/"a"`}, "304", "")
+		f(proxy.FastRequest{Path: "/a.m3u8", IfNoneMatch: `"b"`}, "200", list)
+		f(proxy.FastRequest{Path: "/a.m3u8", IfModifiedSince: "Fri, 01 Jan 2100 00:00:00 GMT"}, "304", "")
+		f(proxy.FastRequest{Path: "/a.m3u8", RewriteLimit: int64(len(list))}, "200", list)
+		f(proxy.FastRequest{Path: "/a.m3u8", RewriteLimit: int64(len(list) - 1)}, declined, "")
+		f(proxy.FastRequest{Path: "/a.ts", Range: "bytes=0-"}, "206", segment)
+		f(proxy.FastRequest{Path: "/a.ts", Range: "bytes=262143-524288"}, "206", segment[262143:524289])
+		f(proxy.FastRequest{Path: "/a.ts", Range: "bytes=0-600000"}, declined, "")
+		f(proxy.FastRequest{Path: "/a.ts", Range: "bytes=0-1,5-6"}, declined, "")
+		f(proxy.FastRequest{Path: "/a.ts", CacheControl: "no-cache"}, "200", segment)
+		f(proxy.FastRequest{Path: "/other/b.ts", CacheControl: "no-cache"}, declined, "")
+		f(proxy.FastRequest{Path: "/a.m3u8", AcceptEncoding: "gzip"}, declined, "") // compression would block
+		compressed := r.get("/a.m3u8", "Accept-Encoding", "gzip").body
+		f(proxy.FastRequest{Path: "/a.m3u8", AcceptEncoding: "gzip"}, "200", compressed)
+	})
+}
+
 func BenchmarkFastPathHit(b *testing.B) {
 	r := startCache(b, serveText(randomBytes(2000), "Cache-Control", "max-age=600", "Etag", `"a"`,
 		"Content-Type", "video/mp2t"))

@@ -275,8 +275,8 @@ func TestLongPlaylistIsCompressed(t *testing.T) {
 		if got.Header.Get("Vary") != "Accept-Encoding" || got.Header.Get("Etag") != `"a"` {
 			t.Errorf("headers of the uncompressed response: %v", got.Header)
 		}
-		if res, _ := r.fastHit("/film.m3u8", false); res != nil {
-			t.Error("served on the fast path, which ignores Accept-Encoding")
+		if res, body := r.fastHit("/film.m3u8", false); body != text || res.Header.Get("Vary") != "Accept-Encoding" {
+			t.Errorf("the fast path sends %d of %d bytes to a client without gzip: %v", len(body), len(text), res)
 		}
 		r.expectOriginRequests("", 1)
 

@@ -24,11 +24,19 @@ type latestPlaylist struct {
 	position *media.PlaylistSummary // without its URIs
 }
 
-// directivesOf returns the Cache-Control directives of a request with the key k. It drops a player's no-cache for a
-// listed segment, because VLC always sends it, and the manifest shows when a segment has changed.
+// directivesOf returns the Cache-Control directives of a request with the key k.
 func (c *Cache) directivesOf(req *http.Request, k keys.Key) rules.RequestDirectives {
-	d := rules.DirectivesOf(req.Header)
-	if d.NoCache && !proxy.ViewerFrom(req.Context()).Peer && media.ClassOfPath(req.URL.Path) == media.Segment {
+	if proxy.ViewerFrom(req.Context()).Peer {
+		return rules.DirectivesOf(req.Header)
+	}
+	return c.playerDirectives(req.Header, req.URL.Path, k)
+}
+
+// playerDirectives is directivesOf for a client that is no peer. It drops no-cache for a listed segment, because VLC
+// always sends it, and the manifest shows when a segment has changed.
+func (c *Cache) playerDirectives(h http.Header, path string, k keys.Key) rules.RequestDirectives {
+	d := rules.DirectivesOf(h)
+	if d.NoCache && media.ClassOfPath(path) == media.Segment {
 		d.NoCache = !c.hasMediaRules(media.Segment) || c.live.ManifestOf(k.Stream()) == nil
 	}
 	return d

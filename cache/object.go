@@ -14,9 +14,9 @@ import (
 // An object is a cached response, complete or still filling: its metadata and its body.
 type object struct {
 	store.Object
-	store  *storage
-	meta   atomic.Pointer[objectMetadata]
-	header atomic.Pointer[serializedHeader]
+	store   *storage
+	meta    atomic.Pointer[objectMetadata]
+	headers [hitForms]atomic.Pointer[serializedHeader]
 	// mayBeLoading is set for an object from disk, which is in the table before its chunks and its deferred purges are.
 	mayBeLoading atomic.Bool
 	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"context"
 	"errors"
 	"maps"
 	"net/http"
@@ -10,7 +9,6 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
-	"weir/cache/internal/live"
 	"weir/cache/internal/originbody"
 	"weir/cache/rules"
 	"weir/cache/store"
@@ -18,17 +16,6 @@ import (
 	"weir/proxy/optional"
 	"weir/proxy/outcome"
 )
-
-// A responseBodyPlan describes which bytes of an object a response carries.
-type responseBodyPlan struct {
-	o            *object
-	ranges       []rules.ByteRange // several only with multipart; To is -1 if the end is unknown
-	multipart    *rules.MultipartByteRanges
-	code         int
-	length       int64 // -1 if unknown
-	contentRange string
-	gzipped      *store.Chunk // the whole object, compressed; pinned
-}
 
 // respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
 // was written; the caller then repeats the lookup.
@@ -61,20 +48,18 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 		v.respondError(http.StatusNotFound, "Live Playlist Has Stopped Advancing")
 		return true
 	}
-	b := responseBodyPlan{o: o, code: m.Status, length: m.Size, ranges: []rules.ByteRange{{To: m.Size}}}
-	isSuccess := m.Status == http.StatusOK || m.Status == http.StatusPartialContent // the latter is a listed range
-	if isSuccess {
-		if !v.selectBody(&b, o, m) {
-			return true
-		}
-		m = o.meta.Load()
+	var b responseBodyPlan
+	if m = v.selectBody(&b, o, m); m == nil {
+		return true
+	}
+	if b.isGzip {
+		b.setGzipped(o.Gzipped(v.c.background.ctx))
+	}
+	if b.gzipped != nil {
+		defer b.gzipped.Unpin()
 	}
 	if b.code == m.Status {
-		b.length, b.contentRange = m.Size, m.ContentRange
 		b.ranges = []rules.ByteRange{{To: m.Size}}
-		if v.selectGzip(&b, m) {
-			defer b.gzipped.Unpin()
-		}
 	}
 	if v.req.Method == http.MethodHead || len(b.ranges) == 0 || b.length == 0 {
 		v.extendDeadline()
@@ -103,22 +88,28 @@ func (v *viewerRequest) isOnlyIfCached() bool {
 	return v.req.Header["Cache-Control"] != nil && rules.DirectivesOf(v.req.Header).OnlyIfCached
 }
 
-// selectBody applies the request's preconditions and Range header to b. It returns false if the request has already
-// been handled or the viewer has disconnected.
-func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMetadata) bool {
-	switch rules.EvaluatePreconditions(v.req.Header, m.Header) {
-	case rules.NotModified:
-		*b = responseBodyPlan{code: http.StatusNotModified, length: -1}
-	case rules.PreconditionFailed:
-		if v.status.hit && !v.isOnlyIfCached() { // the origin may have a newer version
-			v.forward("request", nil)
-			return false
-		}
-		*b = responseBodyPlan{code: http.StatusPreconditionFailed}
-	default:
-		return m.Status == http.StatusPartialContent || v.selectRanges(b, o, m)
+// selectBody sets b to the plan for the request, and returns the metadata on which that is based. It waits for the
+// requested bytes of a growing object. It returns nil if it has handled the request itself.
+func (v *viewerRequest) selectBody(b *responseBodyPlan, o *object, m *objectMetadata) *objectMetadata {
+	if m.isSuccess() {
+		m = o.meta.Load() // the size may be known by now
 	}
-	return true
+	v.c.planBody(b, m, v.req.Method, v.req.Header)
+	if b.awaited > 0 {
+		if err := o.Await(v.req.Context(), b.awaited); err != nil {
+			v.fail(err)
+			return nil
+		}
+		m = o.meta.Load()
+		v.c.planBody(b, m, v.req.Method, v.req.Header)
+	}
+	failsPrecondition := m.isSuccess() && b.code == http.StatusPreconditionFailed
+	if failsPrecondition && v.status.hit && !v.isOnlyIfCached() { // the origin may have a newer version
+		v.forward("request", nil)
+		return nil
+	}
+	b.o = o
+	return m
 }
 
 // touch records an access to o.
@@ -126,72 +117,6 @@ func (c *Cache) touch(o *object, m *objectMetadata, now time.Time) {
 	if o.Touch(now) {
 		c.onAccess(o, m, now)
 	}
-}
-
-// selectRanges applies the Range header to b, waiting for the bytes of a growing object if necessary. It returns false
-// if that wait failed, and has then handled the request.
-func (v *viewerRequest) selectRanges(b *responseBodyPlan, o *object, m *objectMetadata) bool {
-	headers := v.req.Header["Range"]
-	if len(headers) != 1 || v.req.Method != http.MethodGet || !rules.IfRangeMatches(v.req.Header, m.Header) {
-		return true
-	}
-	specs, ok := rules.ParseRange(headers[0])
-	if !ok {
-		return true
-	}
-	if m.Size < 0 {
-		if len(specs) > 1 || specs[0].From < 0 || specs[0].To < 0 {
-			return true // these ranges depend on the unknown size, and a server may ignore Range
-		}
-		var err error
-		if m, err = o.waitForRange(v.req.Context(), specs[0]); err != nil {
-			v.fail(err)
-			return false
-		}
-	}
-	if m.Size < 0 {
-		b.setOpenRange(rules.ByteRange(specs[0]))
-	} else {
-		b.setRanges(specs, m)
-	}
-	return true
-}
-
-// setOpenRange makes b a 206 response for a range of an object whose size is unknown.
-func (b *responseBodyPlan) setOpenRange(s rules.ByteRange) {
-	b.code, b.ranges, b.length = http.StatusPartialContent, []rules.ByteRange{s}, s.To-s.From
-	b.contentRange = rules.ContentRange(s, -1)
-	if s.To == live.OpenRangeEnd {
-		b.ranges[0].To, b.length = -1, -1
-	}
-}
-
-// setRanges resolves the requested ranges into a 206 or 416 response, or leaves b as the whole object.
-func (b *responseBodyPlan) setRanges(specs []rules.RangeSpec, m *objectMetadata) {
-	spans, whole := rules.Resolve(specs, m.Size)
-	switch {
-	case whole:
-	case len(spans) == 0:
-		*b = responseBodyPlan{
-			code: http.StatusRequestedRangeNotSatisfiable, contentRange: "bytes */" + strconv.FormatInt(m.Size, 10),
-		}
-	case len(spans) == 1:
-		b.code, b.ranges, b.length = http.StatusPartialContent, spans, spans[0].To-spans[0].From
-		b.contentRange = rules.ContentRange(spans[0], m.Size)
-	default:
-		b.multipart = rules.NewMultipart(spans, m.Size, m.Header.Get("Content-Type"))
-		b.code, b.ranges, b.length = http.StatusPartialContent, spans, b.multipart.Length
-	}
-}
-
-// waitForRange blocks until a growing object has the requested bytes or is complete, and returns its current metadata.
-func (o *object) waitForRange(ctx context.Context, want rules.RangeSpec) (*objectMetadata, error) {
-	need := want.To
-	if need == live.OpenRangeEnd {
-		need = want.From + 1
-	}
-	err := o.Await(ctx, need)
-	return o.meta.Load(), err
 }
 
 // setCommonHeader sets the headers that are the same in every response from an object.
@@ -247,20 +172,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 		values[2] = b.contentRange
 		h["Content-Range"] = values[2:3:3]
 	}
-	switch {
-	case b.gzipped != nil:
-		h["Content-Encoding"] = []string{"gzip"}
-		rules.WeakenETag(h)
-	case b.multipart != nil:
-		h["Content-Type"] = []string{b.multipart.ContentType}
-	case b.code == m.Status: // as the origin sent it
-	case b.code == http.StatusRequestedRangeNotSatisfiable || b.code == http.StatusPreconditionFailed:
-		delete(h, "Content-Type")
-		h["Content-Length"] = []string{"0"}
-	case b.code == http.StatusNotModified:
-		delete(h, "Content-Type")
-		delete(h, "Content-Encoding")
-	}
+	b.adjustHeader(h, m)
 }
 
 // send writes the header and the body. It waits for the first body bytes before it writes the header, so that an

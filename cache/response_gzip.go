@@ -2,7 +2,6 @@ package cache
 
 import (
 	"net/http"
-	"strings"
 	"time"
 
 	"weir/cache/rules"
@@ -23,20 +22,6 @@ func (c *Cache) canGzip(m *objectMetadata) bool {
 // isGzipSize reports whether the object's size makes compression worthwhile.
 func (m *objectMetadata) isGzipSize() bool {
 	return m.Size >= minGzipSize && m.Size <= playlist.MaxSize
-}
-
-// selectGzip switches b to the gzip variant if the viewer accepts it and it is available. If it returns true, the
-// caller must unpin b.gzipped.
-func (v *viewerRequest) selectGzip(b *responseBodyPlan, m *objectMetadata) bool {
-	if !m.isGzipSize() || !v.c.canGzip(m) || !strings.Contains(rules.NormalizeAcceptEncoding(v.req.Header), "gzip") {
-		return false
-	}
-	b.gzipped = b.o.Gzipped(v.c.background.ctx)
-	if b.gzipped == nil {
-		return false
-	}
-	b.length = int64(len(b.gzipped.Bytes()))
-	return true
 }
 
 // sendGzipped writes the header and the compressed body.

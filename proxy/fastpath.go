@@ -16,8 +16,17 @@ type FastHandler interface {
 	Hit(*FastRequest) *FastResponse
 }
 
-// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection that a cache can serve with a stored response as
-// is. It has no body, conditions, range, cache directives, Via, Expect or Upgrade.
+// An ExtendedFastHandler is a FastHandler that also gets the requests with IsExtended set.
+type ExtendedFastHandler interface {
+	FastHandler
+	// ExtendedHandler returns the receiver. A type that embeds the handler inherits this method, but is not its result,
+	// and so gets no extended requests.
+	ExtendedHandler() FastHandler
+}
+
+// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection, without a body, Expect or Upgrade. Unless
+// IsExtended is set, a cache can serve it with a stored response as is: it has no conditions, range, cache directives,
+// Via or TE.
 type FastRequest struct {
 	Head   bool
 	Raw    bool // the path is escaped differently than url.URL would; see RawPath
@@ -28,6 +37,26 @@ type FastRequest struct {
 	Served Stopper // ends a long-lived response; nil if that is not possible
 
 	AcceptEncoding, Origin, Referer string // the values of these headers
+
+	// IsExtended means that the request may have the fields below, "TE: trailers", or a Via header that names no Weir.
+	IsExtended bool
+
+	IfNoneMatch, IfModifiedSince, Range, CacheControl string // the values of these headers
+
+	// RewriteLimit, if not 0, means that the caller will rewrite the body. The response must then have no Wait and no
+	// Content-Encoding, and at most this many bytes of body.
+	RewriteLimit int64
+}
+
+// OfferTo returns the result of h.Hit, or nil if the request is extended and h does not accept such requests.
+func (r *FastRequest) OfferTo(h FastHandler) *FastResponse {
+	if r.IsExtended {
+		extended, ok := h.(ExtendedFastHandler)
+		if !ok || extended.ExtendedHandler() != h {
+			return nil
+		}
+	}
+	return h.Hit(r)
 }
 
 // RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.

@@ -58,14 +58,14 @@ type Splitter struct {
 }
 
 var (
-	_ proxy.Mode             = (*Splitter)(nil)
-	_ proxy.LivenessChecker  = (*Splitter)(nil)
-	_ proxy.Resolver         = (*Splitter)(nil)
-	_ proxy.LadderResolver   = (*Splitter)(nil)
-	_ proxy.FastHandler      = (*Splitter)(nil)
-	_ proxy.ProtocolProvider = (*Splitter)(nil)
-	_ proxy.UpgradeReleaser  = (*Splitter)(nil)
-	_ proxy.AdminProvider    = (*Splitter)(nil)
+	_ proxy.Mode                = (*Splitter)(nil)
+	_ proxy.LivenessChecker     = (*Splitter)(nil)
+	_ proxy.Resolver            = (*Splitter)(nil)
+	_ proxy.LadderResolver      = (*Splitter)(nil)
+	_ proxy.ExtendedFastHandler = (*Splitter)(nil)
+	_ proxy.ProtocolProvider    = (*Splitter)(nil)
+	_ proxy.UpgradeReleaser     = (*Splitter)(nil)
+	_ proxy.AdminProvider       = (*Splitter)(nil)
 )
 
 // The types of Splitter.Status.
@@ -251,6 +251,9 @@ func (s *Splitter) Yield() {
 
 // Hit implements proxy.FastHandler.
 func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }
+
+// ExtendedHandler implements proxy.ExtendedFastHandler.
+func (s *Splitter) ExtendedHandler() proxy.FastHandler { return s }
 
 // Resolve implements proxy.Resolver.
 func (s *Splitter) Resolve(method, path string) proxy.Route {

@@ -35,13 +35,28 @@ func (o *Object) Gzipped(ctx context.Context) *Chunk {
 	<-p.done // takes a few milliseconds
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if p.c != nil {
+	if p.c != nil && first { // the reads of the compression have been counted
 		p.c.Pin()
+		return p.c
 	}
-	if p.c != nil && !first { // the first caller has read the chunks
-		for i := range o.slots {
-			o.countRead(&o.slots[i])
-		}
+	return o.pinGzip(p)
+}
+
+// ReadyGzipped is like Gzipped, but neither starts a compression nor waits for one.
+func (o *Object) ReadyGzipped() *Chunk {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.pinGzip(o.gzip)
+}
+
+// pinGzip pins and returns the chunk of p, if there is one, and counts a read of the object. mu must be held.
+func (o *Object) pinGzip(p *gzipVariant) *Chunk {
+	if p == nil || p.c == nil {
+		return nil
+	}
+	p.c.Pin()
+	for i := range o.slots {
+		o.countRead(&o.slots[i])
 	}
 	return p.c
 }

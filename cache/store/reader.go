@@ -323,3 +323,25 @@ func (o *Object) PinAll(m *BaseMetadata, held []*Chunk, bufs [][]byte) ([]*Chunk
 	}
 	return held, bufs, true
 }
+
+// PinRange is like PinAll for the bytes [from, to), which must be a part of the object and not empty.
+func (o *Object) PinRange(m *BaseMetadata, from, to int64, held []*Chunk, bufs [][]byte) ([]*Chunk, [][]byte, bool) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	first, last := int(from/m.Chunk), int((to-1)/m.Chunk)
+	isSettled := !o.invalid && o.meta() == m && len(o.fills) == 0 // a fill follows the demand of its Readers
+	if !isSettled || last-first >= cap(bufs) {
+		return held, bufs, false
+	}
+	for n := first; n <= last; n++ {
+		if s := o.peek(n); s.ram == nil || !s.complete {
+			return held, bufs, false
+		}
+	}
+	r := Reader{o: o, from: from, off: from, want: to}
+	for n := first; n <= last; n++ {
+		p, _ := r.nextInRAM(o.peek(n).ram, n, m)
+		held, bufs = append(held, p.chunk), append(bufs, p.Bytes)
+	}
+	return held, bufs, true
+}

@@ -54,7 +54,7 @@ func (p cachePolicy) apply(status int, h http.Header) {
 	}
 }
 
-// applyEncoded is apply for the header of a FastResponse, which it overwrites. A request with Via never gets one.
+// applyEncoded is apply for the header of a FastResponse, which it overwrites. Another Weir never gets one.
 func (p cachePolicy) applyEncoded(header []byte) []byte {
 	code := header[len("HTTP/1.1 "):]
 	status := int(code[0]-'0')*100 + int(code[1]-'0')*10 + int(code[2]-'0')

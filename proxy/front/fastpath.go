@@ -302,11 +302,12 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if answer.Action != httprule.Serve {
 		return c.serveMiss(&r, n)
 	}
-	if c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer); c.refusal == nil && !r.isConditional {
+	c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer)
+	if c.refusal == nil && !r.needsHandler {
 		q.request.Served = c
-		if h := findHit(c.handler, &q.request); h != nil {
-			c.rules = set.AppendMatches(c.rules[:0], r.path)
-			rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
+		c.rules = set.AppendMatches(c.rules[:0], r.path)
+		rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
+		if h := findHit(c.handler, &q.request, c.rules); h != nil {
 			policy := cachePolicy{isProtected: q.viewer.Protected || answer.DependsOnReferer, rules: rules}
 			return n, c.writeHit(h, policy, c.beginRecord(&r, &q.viewer, start))
 		}
@@ -326,7 +327,7 @@ func (c *fastPathConn) serveMiss(r *fastPathRequest, n int) (int, error) {
 }
 
 // findHit returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
-func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastResponse {
+func findHit(handler proxy.FastHandler, r *proxy.FastRequest, rules httprule.Chain) *proxy.FastResponse {
 	if needsSlashGuard(r.Viewer, r.Viewer.Target) { // upstreamPath changes the path
 		return nil
 	}
@@ -334,7 +335,8 @@ func findHit(handler proxy.FastHandler, r *proxy.FastRequest) *proxy.FastRespons
 		return nil
 	}
 	r.Query = r.Viewer.Query // without the credentials
-	h := handler.Hit(r)
+	dropHeaders(rules, r)
+	h := r.OfferTo(handler)
 	if h != nil && h.Wait == nil && needsPublicWriter(r.Viewer) && hasPathHeader(h.Header) {
 		h.Done(0)
 		return nil

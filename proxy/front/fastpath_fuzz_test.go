@@ -62,7 +62,12 @@ func FuzzParseFastRequest(f *testing.F) {
 			t.Errorf("%q: header %q, net/http has %q", in[:n], got, h.Header)
 		}
 		for name := range h.Header {
-			if netHTTPHeaders.has(name) || conditionalHeaders.has(name) && !r.isConditional {
+			isExtended := headerNames(extendedHeaders[:]).has(name)
+			isUnmarked := handlerHeaders.has(name) && !r.needsHandler
+			if isExtended {
+				isUnmarked = !q.request.IsExtended
+			}
+			if netHTTPHeaders.has(name) || isUnmarked {
 				t.Errorf("%q is plain with %s", in[:n], name)
 			}
 		}

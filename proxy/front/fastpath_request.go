@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/outcome"
 )
 
@@ -53,9 +54,14 @@ type fastPathRequest struct {
 	host                    string
 	hosts                   int
 	fields                  string // the header lines
-	isConditional           bool   // it has one of conditionalHeaders, and so cannot be a hit
+	needsHandler            bool   // a header keeps it from being a hit
+	isExtended              bool   // it has one of extendedHeaders
 	headers                 [len(keptHeaders)]headerValueCount
+	extended                [len(extendedHeaders)]string
 }
+
+// extendedHeaders lists the request headers with which only a [proxy.ExtendedFastHandler] can serve a hit.
+var extendedHeaders = [...]string{"If-None-Match", "If-Modified-Since", "Range", "Cache-Control", "Via", "TE"}
 
 // keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer, select
 // the response or are logged. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
@@ -76,10 +82,10 @@ type headerNames []string
 
 var (
 	// netHTTPHeaders send a request to net/http.
-	netHTTPHeaders = headerNames{"Upgrade", "Expect", "Content-Length", "Transfer-Encoding", "TE", "Trailer", "Pragma",
+	netHTTPHeaders = headerNames{"Upgrade", "Expect", "Content-Length", "Transfer-Encoding", "Trailer", "Pragma",
 		"Http2-Settings", tunnelCookieHeader, "Proxy-", "Weir-"}
-	// conditionalHeaders ask for something other than a stored response as it is.
-	conditionalHeaders = headerNames{"Range", "Cache-Control", "Via", "Max-Forwards", "If-"}
+	// handlerHeaders, except for extendedHeaders, send a request to ServeHTTP.
+	handlerHeaders = headerNames{"Max-Forwards", "If-"}
 )
 
 func (names headerNames) has(name string) bool {
@@ -160,6 +166,10 @@ func (r *fastPathRequest) parseHeader(line string) bool {
 		return value != "" && allInClass(value, inHost)
 	case equalFold(name, "Connection"):
 		return equalFold(value, "keep-alive")
+	case equalFold(name, "TE") && !equalFold(value, "trailers"):
+		return false
+	case equalFold(name, "Via") && strings.Contains(value, "weir-"): // a lower tier, or a loop
+		r.needsHandler = true
 	}
 	for i, cached := range keptHeaders {
 		if equalFold(name, cached) {
@@ -167,8 +177,28 @@ func (r *fastPathRequest) parseHeader(line string) bool {
 			return true
 		}
 	}
-	r.isConditional = r.isConditional || conditionalHeaders.has(name)
+	for i, extended := range extendedHeaders {
+		if equalFold(name, extended) {
+			r.setExtended(i, value)
+			return true
+		}
+	}
+	r.needsHandler = r.needsHandler || handlerHeaders.has(name)
 	return !netHTTPHeaders.has(name)
+}
+
+// setExtended stores the value of extendedHeaders[i]. A FastRequest cannot express an empty or a repeated header.
+func (r *fastPathRequest) setExtended(i int, value string) {
+	if value == "" || r.extended[i] != "" {
+		r.needsHandler = true
+	}
+	r.isExtended = true
+	r.extended[i] = value
+}
+
+// getExtended returns the value of one of extendedHeaders.
+func (r *fastPathRequest) getExtended(name string) string {
+	return r.extended[slices.Index(extendedHeaders[:], name)]
 }
 
 // equalFold is [strings.EqualFold] with a shortcut: nearly all header names differ in length.
@@ -203,8 +233,24 @@ func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
 	q.request = proxy.FastRequest{
 		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
 		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"), Referer: r.get("Referer"),
+		IsExtended: r.isExtended, Range: r.getExtended("Range"), CacheControl: r.getExtended("Cache-Control"),
+		IfNoneMatch: r.getExtended("If-None-Match"), IfModifiedSince: r.getExtended("If-Modified-Since"),
 	}
 	return q
+}
+
+// dropHeaders is [httprule.Chain.DropHeaders] for the headers that select the form of a hit.
+func dropHeaders(rules httprule.Chain, r *proxy.FastRequest) {
+	drop := func(name string, value *string) {
+		if rules.Drops(name) {
+			*value = ""
+		}
+	}
+	drop("Accept-Encoding", &r.AcceptEncoding)
+	drop("Cache-Control", &r.CacheControl)
+	drop("If-Modified-Since", &r.IfModifiedSince)
+	drop("If-None-Match", &r.IfNoneMatch)
+	drop("Origin", &r.Origin)
 }
 
 // A charClassMask is a bit mask of character classes.

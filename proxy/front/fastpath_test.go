@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -317,4 +318,36 @@ func TestFastPathAlternatesWithNetHTTP(t *testing.T) {
 		f(0, get, httpRequest("POST /later", "Content-Length: 5"), "h", "e", "llo", get, get)
 		f(2, get, get, get+"GE", "T /a HTTP/1.1\r\nHost: edge\r\n\r\n"+miss, get)
 	})
+}
+
+// An extendedEchoHandler is an echoHandler that accepts extended requests.
+type extendedEchoHandler struct{ echoHandler }
+
+func (e *extendedEchoHandler) ExtendedHandler() proxy.FastHandler { return e }
+
+func TestExtendedRequestsNeedAnExtendedHandler(t *testing.T) {
+	extended := &extendedEchoHandler{}
+	isHit := func(h proxy.FastHandler, header string) bool {
+		r, n := parseFastRequest([]byte(httpRequest("GET /a", header)))
+		return n > 0 && !r.needsHandler && findHit(h, &r.newHitQuery(netip.AddrPort{}).request, nil) != nil
+	}
+	for _, header := range []string{
+		"If-None-Match: *", "if-modified-since: x", "Range: bytes=0-", "Cache-Control: no-cache", "Via: 1.1 cdn",
+		"TE: trailers",
+	} {
+		if !isHit(extended, header) {
+			t.Errorf("%q is no hit", header)
+		}
+		if isHit(&echoHandler{}, header) || isHit(struct{ *extendedEchoHandler }{extended}, header) {
+			t.Errorf("%q reaches a handler that does not expect it", header)
+		}
+	}
+	for _, header := range []string{
+		"If-Match: *", "If-Range: x", "If-None-Match:", "Range: bytes=0-\r\nRange: bytes=1-", "TE: gzip",
+		"Via: 1.1 weir-abc, 1.1 cdn",
+	} {
+		if isHit(extended, header) {
+			t.Errorf("%q is a hit", header)
+		}
+	}
 }

@@ -123,8 +123,7 @@ func (c Chain) Drops(name string) bool {
 	return slices.ContainsFunc(c, func(r *Rule) bool { return slices.ContainsFunc(r.dropped, isName) })
 }
 
-// DropHeaders applies drop-request-header to the header of an admitted request. The fast path needs no equivalent,
-// since it sends nothing upstream, and serves only responses that vary by no header.
+// DropHeaders applies drop-request-header to the header of an admitted request.
 func (c Chain) DropHeaders(h http.Header) {
 	for _, r := range c {
 		for _, name := range r.dropped {

@@ -72,6 +72,12 @@ type RangeRequest struct {
 	Header string // the Range header, if the range is an object of its own
 }
 
+// HasRanges reports whether RangeRequestOf may return a valid request for the file with a key ID.
+func (l *Tracker) HasRanges(id string) bool {
+	file, _ := l.files.Get(id)
+	return file != nil
+}
+
 // RangeRequestOf describes a request for the file with a key ID.
 func (l *Tracker) RangeRequestOf(id string, req *http.Request) (r RangeRequest) {
 	headers := req.Header["Range"]

@@ -55,6 +55,7 @@ type Route struct {
 	// refuses such a request.
 	ServePast Handler
 	// Hit serves files whose names start with Prefix, bypassing net/http. It returns nil to leave the request to Serve.
+	// It also gets extended requests, so Serve must ignore conditions, ranges and cache directives.
 	Hit func(*proxy.FastRequest, proxy.Route) *proxy.FastResponse
 }
 

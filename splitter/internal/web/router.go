@@ -145,13 +145,16 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		if !isOwn || own.Hit == nil || strings.Contains(p.Query, "utc=") {
 			return nil
 		}
+		if p.RewriteLimit > 0 { // the responses of these routes wait
+			return nil
+		}
 		return own.Hit(p, route)
 	}
 	next, ok := s.cfg.Next.(proxy.FastHandler)
 	if !ok || p.Viewer.StreamOnly || p.Viewer.Publish || !s.mayBeFile(route) {
 		return nil
 	}
-	h := next.Hit(p)
+	h := p.OfferTo(next)
 	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
 		return h
 	}

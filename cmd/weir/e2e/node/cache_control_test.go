@@ -153,8 +153,11 @@ func TestCacheControl(t *testing.T) {
 		{name: "token", query: "?token=" + token, isShared: true},
 		{name: "JWT", query: "?jwt=" + signed, isShared: true},
 	}
-	// The second and third can take the fast path. The fourth is served inline, and the last by net/http.
-	requests := [][]string{{"GET"}, {"GET"}, {"HEAD"}, {"GET", "If-None-Match", `"x"`}, {"HEAD", "TE", "trailers"}}
+	// The first line can take the fast path. Max-Forwards is served inline, and the last by net/http.
+	requests := [][]string{
+		{"GET"}, {"GET"}, {"HEAD"}, {"GET", "If-None-Match", `"x"`, "Via", "1.1 cdn"},
+		{"GET", "Max-Forwards", "9"}, {"HEAD", "TE", "gzip"},
+	}
 	check := func(c cdnClient, name, target, want string, header ...string) {
 		t.Helper()
 		if strings.HasSuffix(strings.Split(target, "?")[0], "/") {

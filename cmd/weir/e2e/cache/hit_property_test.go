@@ -1,0 +1,209 @@
+//go:build e2e
+
+package cache
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"fmt"
+	"hash/crc32"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"weir/admission"
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+const (
+	hitKeys     = "k1 0123456789abcdef0123456789abcdef"
+	hitModified = "Wed, 01 Jan 2020 00:00:00 GMT"
+)
+
+// A hitWay is one way to send requests to an edge.
+type hitWay struct {
+	name, program string
+	scheme        string
+	isHTTP2       bool
+	isOneShot     bool // each request has a connection of its own, and so goes to net/http
+}
+
+// The same drawn requests get the same responses, and are counted alike, on the fast path, through net/http, over
+// HTTP/2, and at the last release.
+func TestHitsAreTheSameEveryWay(t *testing.T) {
+	t.Parallel()
+	current, release := harness.Binary(t), harness.NeedRelease(t, len(harness.Releases(t)))
+	s := newHitSite(t)
+	oracle := s.startEdge(hitWay{program: release, scheme: "http", isOneShot: true})
+	edges := map[string]*cacheEdge{}
+	for _, way := range []hitWay{
+		{name: "fast path", program: current, scheme: "http"},
+		{name: "fast path with TLS", program: current, scheme: "https"},
+		{name: "net/http", program: current, scheme: "http", isOneShot: true},
+		{name: "HTTP/2", program: current, scheme: "https", isHTTP2: true},
+	} {
+		edges[way.name] = s.startEdge(way)
+	}
+	random, statuses := rand.New(rand.NewPCG(1, 2)), map[int]int{}
+	for range 600 {
+		method, target, headers := s.draw(random)
+		want := oracle.do(t.Context(), method, target, headers...)
+		statuses[want.status]++
+		for name, e := range edges {
+			if got := e.do(t.Context(), method, target, headers...); summarize(got) != summarize(want) {
+				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, summarize(got), summarize(want))
+			}
+		}
+	}
+	for _, status := range []int{200, 206, 304, 401} {
+		if statuses[status] == 0 {
+			t.Errorf("no response has the status %d: %v", status, statuses)
+		}
+	}
+	for name, e := range edges {
+		for _, counter := range []string{"hits", "misses", "passed", "ram_bytes", "origin_requests"} {
+			proxytest.WaitFor(t, name+" counts the same "+counter, func() bool {
+				return e.cacheCounter(t, counter) == oracle.cacheCounter(t, counter)
+			})
+		}
+	}
+}
+
+func (e *cacheEdge) cacheCounter(t *testing.T, name string) float64 {
+	n, err := harness.Metric(e.admin, "weir_cache_"+name+"_total")
+	proxytest.Must(t, err)
+	return n
+}
+
+var edgeNameOrTTL = regexp.MustCompile(`weir-\w+|ttl=\d+`)
+
+// summarize describes a response, without what depends on the clock, the process or the connection.
+func summarize(a response) string {
+	text := fmt.Sprintf("%d, %d bytes, CRC %x, %v", a.status, len(a.body), crc32.ChecksumIEEE(a.body), a.err)
+	for _, name := range slices.Sorted(maps.Keys(a.header)) {
+		text += "\n" + name
+		if !slices.Contains([]string{"Age", "Date", "X-Request-Id"}, name) {
+			text += ": " + edgeNameOrTTL.ReplaceAllString(strings.Join(a.header[name], ", "), "")
+		}
+	}
+	return text
+}
+
+// A hitSite is an origin with files, and the credentials of its edges.
+type hitSite struct {
+	t                  *testing.T
+	files              map[string]string
+	paths              []string
+	origin, dir, token string
+}
+
+func newHitSite(t *testing.T) *hitSite {
+	s := &hitSite{t: t, dir: t.TempDir(), files: map[string]string{}}
+	for _, folder := range []string{"/open/", "/open/dropped/", "/signed/"} {
+		for name, segments := range map[string]int{"short": 3, "long": 300, "longer": 1500} {
+			s.files[folder+name+".m3u8"] = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n" +
+				strings.Repeat("#EXTINF:2,\nlisted.ts\n", segments) + "#EXT-X-ENDLIST\n"
+		}
+		for name, size := range map[string]int64{"listed.ts": 600_000, "unlisted.ts": 2000, "vary.ts": 100} {
+			s.files[folder+name] = string(harness.PatternBytes(name, 0, size))
+		}
+	}
+	s.paths = slices.Sorted(maps.Keys(s.files))
+	modified, err := http.ParseTime(hitModified)
+	proxytest.Must(t, err)
+	s.origin = harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Cache-Control", "public, max-age=3600")
+		w.Header().Set("Etag", `"a"`)
+		if strings.HasSuffix(r.URL.Path, "/vary.ts") {
+			w.Header().Set("Vary", "Accept-Language")
+			w.Header()["Content-Language"] = r.Header["Accept-Language"]
+		}
+		http.ServeContent(w, r, r.URL.Path, modified, strings.NewReader(s.files[r.URL.Path]))
+	}).URL
+	s.writeCredentials()
+	return s
+}
+
+func (s *hitSite) writeCredentials() {
+	cert := proxytest.Certificate(s.t, "127.0.0.1")
+	proxytest.WriteCertificate(s.t, filepath.Join(s.dir, "cert"), cert)
+	key, err := x509.MarshalPKCS8PrivateKey(cert.PrivateKey)
+	proxytest.Must(s.t, err)
+	key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
+	proxytest.Must(s.t, os.WriteFile(filepath.Join(s.dir, "key"), key, 0o600))
+	proxytest.Must(s.t, os.WriteFile(filepath.Join(s.dir, "keys"), []byte(hitKeys), 0o600))
+	s.token, err = admission.Sign([]byte(hitKeys), "", admission.Claim{Path: "/", Until: time.Now().Add(time.Hour)})
+	proxytest.Must(s.t, err)
+}
+
+// startEdge starts an edge that has all files in RAM.
+func (s *hitSite) startEdge(way hitWay) *cacheEdge {
+	t := s.t
+	addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
+	cmd := exec.Command(way.program, "-mode=cache", "-rtsp=", "-admin", admin, "-"+way.scheme, addr,
+		"-origin", s.origin, "-origin.check=0", "-drain.notice=0s", "-log.level=warn", "-cache.prefetch=0",
+		"-admission.keys=keys", "-admission.anonymous=/open/", "-admission.token-transport=query",
+		"-admission.shed-cpu=0", "-admission.shed-memory=0",
+		"-rule=/open/dropped/#drop-request-header=If-None-Match,drop-request-header=Accept-Encoding")
+	if way.scheme == "https" {
+		cmd.Args = append(cmd.Args, "-http=", "-tls.cert=cert", "-tls.key=key")
+	}
+	cmd.Dir = s.dir
+	e := runCache(t, addr, cmd, "http://"+admin+"/readyz")
+	e.client.CloseIdleConnections()
+	e.admin = admin
+	e.url = way.scheme + "://" + addr
+	e.client.Transport = &http.Transport{
+		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
+		DisableCompression: true, DisableKeepAlives: way.isOneShot, ForceAttemptHTTP2: way.isHTTP2,
+	}
+	for _, path := range s.paths {
+		for _, language := range []string{"en", "de"} {
+			e.get(t.Context(), path+"?token="+s.token, "Accept-Language", language)
+			proxytest.WaitFor(t, path+" is stored", func() bool {
+				return e.cacheCounter(t, "stored") == e.cacheCounter(t, "misses")
+			})
+		}
+	}
+	return e
+}
+
+// draw returns a random request. Its ranges end within the file, since the response to others depends on the clock.
+func (s *hitSite) draw(random *rand.Rand) (method, target string, headers []string) {
+	pick := func(values ...string) string { return values[random.IntN(len(values))] }
+	add := func(percent int, name string, values ...string) {
+		if random.IntN(100) < percent {
+			headers = append(headers, name, pick(values...))
+		}
+	}
+	target = pick(s.paths...)
+	size := len(s.files[target])
+	from := random.IntN(size)
+	bounded := fmt.Sprintf("bytes=%d-%d", from, from+random.IntN(size-from))
+	add(40, "Range", bounded, bounded, fmt.Sprintf("bytes=%d-", from), "bytes=0-", "bytes=-10", "lines=1-2")
+	add(5, "If-Range", `"a"`, `"b"`)
+	add(30, "If-None-Match", `"a"`, `W/"a"`, `"b"`, `"b", "a"`, "*", "")
+	add(30, "If-Modified-Since", hitModified, "Tue, 01 Jan 2019 00:00:00 GMT", "yesterday")
+	add(60, "Accept-Encoding", "gzip, deflate, br, zstd", "gzip", "identity", "gzip;q=0")
+	add(15, "Cache-Control", "no-cache", "no-store", "max-age=3000", "only-if-cached")
+	add(30, "Via", "1.1 Caddy", "2.0 cdn, 1.1 lb", "1.1 weir-lowertier")
+	add(20, "TE", "trailers")
+	add(50, "Origin", "https://tv.example")
+	add(100, "Accept-Language", "en", "de")
+	if random.IntN(2) == 0 {
+		target += "?token=" + s.token
+	} else {
+		add(85, "Authorization", "Bearer "+s.token)
+	}
+	return pick("GET", "GET", "GET", "GET", "HEAD"), target, headers
+}
