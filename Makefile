@@ -219,6 +219,11 @@ bench: ## run the benchmarks
 bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk and h2load, and takes four minutes
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
+.PHONY: bench-audience
+bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkAudience$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 40m ./cmd/weir/e2e/bench \
+		-args $(if $(OLD),-old $(OLD))
+
 .PHONY: bench-crowd
 bench-crowd: ## send an edge more HLS viewers than its CPU can serve, three times; needs root, and 12 minutes
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkCrowd$$' -benchtime 1x -count 3 -timeout 30m ./cmd/weir/e2e/bench

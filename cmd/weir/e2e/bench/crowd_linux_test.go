@@ -136,8 +136,7 @@ func startCrowd(b *testing.B, binary string) *crowd {
 // join starts n viewers, each with an address of its own.
 func (c *crowd) join(n int, over time.Duration) {
 	for range spread(n, over) {
-		id := len(c.viewers)
-		dialer := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 64, byte(id/250), byte(1+id%250))}}
+		dialer := net.Dialer{LocalAddr: viewerAddr(len(c.viewers))}
 		secure := harness.InsecureTLS()
 		secure.ClientSessionCache, secure.CurvePreferences = tls.NewLRUClientSessionCache(1), []tls.CurveID{tls.X25519}
 		v := &crowdViewer{url: c.url, client: http.Client{Timeout: 10 * time.Second, Transport: &http.Transport{
@@ -147,6 +146,11 @@ func (c *crowd) join(n int, over time.Duration) {
 		c.viewers = append(c.viewers, v)
 		c.wg.Go(func() { v.run(c.ctx) })
 	}
+}
+
+// viewerAddr returns a different loopback address for each viewer.
+func viewerAddr(id int) *net.TCPAddr {
+	return &net.TCPAddr{IP: net.IPv4(127, 64, byte(id/250), byte(1+id%250))}
 }
 
 // A crowdViewer starts three segments behind the live edge. After a refusal, it tries again within 5 to 10 s.

@@ -197,6 +197,8 @@ func (f *httpFixture) startNginx(name, addr string, workers int, directives stri
 	config := f.write(name+".conf", fmt.Sprintf(`daemon off;
 user root;
 worker_processes %d;
+worker_rlimit_nofile 16384;
+pcre_jit on;
 pid %s.pid;
 error_log stderr error;
 events { worker_connections 4096; }

@@ -1,0 +1,187 @@
+//go:build e2e
+
+package bench
+
+import (
+	"crypto/hmac"
+	"crypto/md5"
+	"crypto/sha256"
+	"encoding/base64"
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"os/exec"
+	"runtime"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"weir/cmd/weir/internal/harness"
+	"weir/proxy/proxytest"
+)
+
+const (
+	audienceSecret  = "a-secret-for-this-benchmark-only-0123456789"
+	audienceProxies = "127.64.0.0/16" // contains every viewerAddr
+)
+
+// An audienceEdge is a running server of BenchmarkAudience.
+type audienceEdge struct {
+	name, addr string
+	pids       []int
+	playlist   func(viewer int) string // returns the path and query of the multivariant playlist
+	stop       func()
+	played     atomic.Int64 // the time.Duration of the media that all viewers have received
+}
+
+func (r audienceRow) startEdges(b *testing.B, binaries map[string]string) (edges []*audienceEdge) {
+	if r.splitter != "" {
+		for name, binary := range binaries {
+			edges = append(edges, r.startSplitter(b, name, binary))
+		}
+		<-time.After(2 * liveGOP) // for the first segments
+		return edges
+	}
+	origin := httptest.NewServer(newModelOrigin(r.stream))
+	b.Cleanup(origin.Close)
+	dir := b.TempDir()
+	proxytest.Must(b, harness.WriteKeyPair(dir, "edge"))
+	f := &httpFixture{
+		b: b, dir: dir, cert: dir + "/cert.pem", key: dir + "/key.pem", origin: origin.Listener.Addr().String(),
+	}
+	for name, binary := range binaries {
+		edges = append(edges, r.startCache(f, name, binary))
+	}
+	edges = append(edges, r.startNginx(f))
+	<-time.After(time.Second) // so that the memory of the startup is not charged to the viewers
+	return edges
+}
+
+// startWeir runs a build that does not refuse viewers while the machine is busy.
+func (r audienceRow) startWeir(b *testing.B, name, binary string, flags ...string) *audienceEdge {
+	addr := proxytest.ClosedAddr(b)
+	flags = append(flags, "-rtsp=", "-splitter.udp=", "-admin=127.0.0.1:0", "-admission.shed-cpu=0", "-log.level=error")
+	if r.transport == overProxy {
+		flags = append(flags, "-http", addr, "-front.forwarded", audienceProxies+"#x-forwarded-for")
+	} else {
+		flags = append(flags, "-http=", "-https", addr)
+	}
+	p := startMeasured(b, name, addr, exec.Command(binary, flags...))
+	return &audienceEdge{name: name, addr: addr, pids: []int{p.pid}, stop: p.stop}
+}
+
+func (r audienceRow) startSplitter(b *testing.B, name, binary string) *audienceEdge {
+	clip, rtmp := liveClip(b), proxytest.ClosedAddr(b)
+	e := r.startWeir(b, name, binary, "-rtmp", rtmp, "-publish", "/live/")
+	e.playlist = func(int) string { return "/live/s0/" + r.splitter }
+	proxytest.WaitFor(b, name+" listens for RTMP", func() bool { return harness.Connect(rtmp) == nil })
+	load := newLiveLoad(b.Context())
+	b.Cleanup(load.stop)
+	proxytest.Must(b, load.publishRTMP("rtmp://"+rtmp+"/live/s%d", 1, clip))
+	return e
+}
+
+func (r audienceRow) startCache(f *httpFixture, name, binary string) *audienceEdge {
+	flags := []string{"-origin", "http://" + f.origin}
+	if r.transport != overProxy {
+		flags = append(flags, "-tls.cert", f.cert, "-tls.key", f.key)
+	}
+	playlist := unsignedPlaylist
+	if r.isSigned {
+		playlist = signForWeir
+		flags = append(flags, "-admission.keys", f.write(name+".keys", "k1 "+audienceSecret+"\n"),
+			"-admission.token-transport=query", "-log.access", f.dir+"/"+name+".log")
+	}
+	e := r.startWeir(f.b, name, binary, flags...)
+	e.playlist = playlist
+	return e
+}
+
+// startNginx runs nginx with its cache in RAM and the TLS cipher that Weir selects.
+func (r audienceRow) startNginx(f *httpFixture) *audienceEdge {
+	store, err := os.MkdirTemp("/dev/shm", "nginx")
+	proxytest.Must(f.b, err)
+	f.b.Cleanup(func() { os.RemoveAll(store) })
+	e := &audienceEdge{name: "nginx", addr: proxytest.ClosedAddr(f.b), playlist: unsignedPlaylist}
+	listen := " ssl http2"
+	if r.transport == overProxy {
+		listen = "; set_real_ip_from " + audienceProxies + "; real_ip_header X-Forwarded-For"
+	}
+	location, guard := "/", ""
+	if r.isSigned {
+		e.playlist = signForNginx
+		location = `~ ^/(?<sum>[^/]+)/(?<until>\d+)(?<stream>/[^/]+)(?<file>/.*)`
+		guard = `secure_link $sum,$until;
+			secure_link_md5 "$until$stream ` + audienceSecret + `";
+			if ($secure_link != 1) { return 403; }
+			rewrite ^ $stream$file break;
+			access_log nginx.log combined buffer=64k flush=1s;`
+	}
+	e.pids = f.startNginx(e.name, e.addr, runtime.NumCPU(), fmt.Sprintf(`tcp_nopush on;
+	open_file_cache max=4000;
+	ssl_certificate %s;
+	ssl_certificate_key %s;
+	ssl_protocols TLSv1.3;
+	ssl_conf_command Ciphersuites TLS_AES_128_GCM_SHA256;
+	proxy_cache_path %s keys_zone=c:16m max_size=1g use_temp_path=off;
+	proxy_buffers 16 64k;
+	proxy_cache c;
+	proxy_cache_key $uri$is_args$args;
+	proxy_cache_lock on;
+	proxy_cache_use_stale updating;
+	proxy_cache_revalidate on;
+	proxy_http_version 1.1;
+	proxy_set_header Connection "";
+	upstream o { server %s; keepalive 64; keepalive_requests 1000000; }
+	server {
+		listen %s reuseport backlog=4096%s;
+		location %s { %s proxy_pass http://o; }
+	}`, f.cert, f.key, store, f.origin, e.addr, listen, location, guard)).pids
+	master, err := os.ReadFile(f.dir + "/nginx.pid")
+	proxytest.Must(f.b, err)
+	var pid int
+	_, err = fmt.Sscan(string(master), &pid)
+	proxytest.Must(f.b, err)
+	e.stop = func() { proxytest.Must(f.b, syscall.Kill(pid, syscall.SIGTERM)) }
+	return e
+}
+
+func unsignedPlaylist(int) string { return modelPlaylist }
+
+// signForWeir puts a token in the query, which Weir adds to the URLs in its playlists.
+func signForWeir(viewer int) string {
+	claim := fmt.Appendf(nil, "weir1\nk1\n%d\n%s\n\n\n0\nuser%d", time.Now().Unix()+7200, modelFolder, viewer)
+	mac := hmac.New(sha256.New, []byte(audienceSecret))
+	mac.Write(claim)
+	encode := base64.RawURLEncoding.EncodeToString
+	return modelPlaylist + "?token=" + encode(claim) + "." + encode(mac.Sum(nil))
+}
+
+// signForNginx puts the signature in a path prefix, which relative URLs inherit.
+func signForNginx(viewer int) string {
+	until := time.Now().Unix() + 7200 + int64(viewer)
+	sum := md5.Sum(fmt.Appendf(nil, "%d%s %s", until, modelFolder, audienceSecret))
+	return fmt.Sprintf("/%s/%d%s", base64.RawURLEncoding.EncodeToString(sum[:]), until, modelPlaylist)
+}
+
+// An edgeSample holds an edge's counters at one moment.
+type edgeSample struct {
+	at          time.Time
+	cpu, played time.Duration
+	kibibytes   float64 // of anonymous and shared resident memory
+}
+
+func sampleEdges(b *testing.B, edges []*audienceEdge) (samples []edgeSample) {
+	for _, e := range edges {
+		s := edgeSample{at: time.Now(), played: time.Duration(e.played.Load())}
+		for _, pid := range e.pids {
+			memory, err := os.ReadFile(fmt.Sprintf("/proc/%d/smaps_rollup", pid))
+			proxytest.Must(b, err)
+			s.kibibytes += numberAfter(string(memory), "Pss_Anon:") + numberAfter(string(memory), "Pss_Shmem:")
+			s.cpu += cpuTime(b, pid)
+		}
+		samples = append(samples, s)
+	}
+	return samples
+}
