@@ -138,7 +138,7 @@ func TestWrapCookie(t *testing.T) {
 	f("nobody", "/live/x.m3u8", proxy.Viewer{}, false, "", answer(200, ""))
 }
 
-// The fast path is declined for responses that need a cookie or pacing.
+// The fast path is declined for responses that need a cookie, pacing or parsing.
 func TestWrapHit(t *testing.T) {
 	hits := &fakeFastHandler{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
@@ -148,7 +148,9 @@ func TestWrapHit(t *testing.T) {
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
+		streams := newStreamIndex()
+		streams.declared.BeginSample("/a/x.m3u8")
+		h := newMiddleware(hits, &o, streams, neverPlaying).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, %d requests", what, h != nil, hits.n)
 		}
@@ -161,6 +163,11 @@ func TestWrapHit(t *testing.T) {
 	}, true)
 	f("segment", with, proxy.FastRequest{Path: "/a/x.ts"}, true)
 	f("no cookies here", Options{}, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
+	f("playlist without a sample", Options{}, proxy.FastRequest{Path: "/a/y.m3u8"}, false)
+	f("its header", Options{}, proxy.FastRequest{Path: "/a/y.m3u8", Head: true}, true)
+	f("the splitter's playlist", Options{}, proxy.FastRequest{
+		Path: "/a/y.m3u8", Viewer: &proxy.Viewer{Route: proxy.Route{Exists: true}},
+	}, true)
 	f("download", pace, proxy.FastRequest{Path: "/a/x.mp4"}, false)
 	f("what may be one", pace, proxy.FastRequest{Path: "/a/x"}, false)
 	f("its header", pace, proxy.FastRequest{Path: "/a/x.mp4", Head: true}, true)
