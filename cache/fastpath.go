@@ -134,6 +134,9 @@ func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.T
 		return false
 	}
 	hasBody := !p.Head && b.code != http.StatusNotModified
+	if hasBody && p.IsExtended && h.cache.needsWriteTimeout(b.length) {
+		return false
+	}
 	if hasBody && !h.pinBody() {
 		return false
 	}
@@ -212,6 +215,19 @@ func (c *Cache) canServeExtended(q *lookupRequest, f *lookupResult) bool {
 		return rules.IsSimpleRangeWithin(p.Range, m.Size) && !c.live.HasRanges(q.key.ID)
 	}
 	return true
+}
+
+// maxExtendedSize is the size in bytes of the longest body for an extended request. A longer one is likely a download,
+// which would stay pinned while its player is paused.
+const maxExtendedSize = 4 << 20
+
+// needsWriteTimeout reports whether a body of this size for an extended request is left to ServeHTTP, which applies
+// -cache.write-timeout. The fast path has a fixed timeout that is close to the default.
+func (c *Cache) needsWriteTimeout(size int64) bool {
+	if c.opt.Lag != defaultWriteTimeout {
+		return size > maxUntrackedSize
+	}
+	return size > maxExtendedSize
 }
 
 // pinBody sets the body, and keeps its chunks in RAM while it is sent. It returns false if one is incomplete or not in

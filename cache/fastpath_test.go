@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -147,7 +148,7 @@ func TestFastPathServesPlayers(t *testing.T) {
 				body = list
 			}
 			serveText(body, "Cache-Control", "max-age=600", "Etag", `"a"`)(w, req)
-		})
+		}, func(o *Options) { o.Lag = defaultWriteTimeout })
 		r.get("/a.m3u8", "Accept-Encoding", "identity")
 		r.get("/a.ts")
 		r.get("/other/b.ts")
@@ -184,6 +185,29 @@ func TestFastPathServesPlayers(t *testing.T) {
 		compressed := r.get("/a.m3u8", "Accept-Encoding", "gzip").body
 		f(proxy.FastRequest{Path: "/a.m3u8", AcceptEncoding: "gzip"}, "200", compressed)
 	})
+}
+
+func TestLongRangesKeepTheWriteTimeout(t *testing.T) {
+	f := func(timeout time.Duration, byteRange string, wantFast bool) {
+		inBubble(t, func(t bubble) {
+			r := startCache(t, serveText(randomBytes(5<<20), "Cache-Control", "max-age=600"), func(o *Options) {
+				o.Lag, o.Memory = timeout, 256<<20
+			})
+			r.get("/a.mp4")
+			synctest.Wait() // let the fill end
+			h := r.Hit(&proxy.FastRequest{Path: "/a.mp4", Viewer: &proxy.Viewer{}, IsExtended: true, Range: byteRange})
+			if (h != nil) != wantFast {
+				t.Errorf("timeout %v, %s: on the fast path is %v", timeout, byteRange, h != nil)
+			}
+			if h != nil {
+				h.Done(0)
+			}
+		})
+	}
+	f(30*time.Second, "bytes=0-", false)
+	f(30*time.Second, "bytes=0-999999", true)
+	f(5*time.Minute, "bytes=0-999999", false)
+	f(5*time.Minute, "bytes=0-999", true)
 }
 
 func BenchmarkFastPathHit(b *testing.B) {

@@ -56,6 +56,8 @@ type Options struct {
 	maxLoaded int           // overrides loadedLimit in tests
 }
 
+const defaultWriteTimeout = 30 * time.Second
+
 // Flags defines the cache's flags. It is the mode's proxy.ModeRegistrar function.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
@@ -82,7 +84,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"advanced for three target durations. 404 lets players fail over to another source")
 	fs.DurationVar(&o.Timeout, "cache.timeout", 30*time.Second, "timeout for an origin's response header and "+
 		"between reads of its body. For LL-HLS, it must exceed three target durations")
-	fs.DurationVar(&o.Lag, "cache.lag", 30*time.Second, "write timeout: a viewer that takes longer to receive "+
+	fs.DurationVar(&o.Lag, "cache.lag", defaultWriteTimeout, "write timeout: a viewer that takes longer to receive "+
 		"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
 	return func(env proxy.Env) (proxy.Mode, error) {
 		if env.Dry {
