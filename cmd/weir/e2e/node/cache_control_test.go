@@ -155,7 +155,7 @@ func TestCacheControl(t *testing.T) {
 	}
 	// The first line can take the fast path. Max-Forwards is served inline, and the last by net/http.
 	requests := [][]string{
-		{"GET"}, {"GET"}, {"HEAD"}, {"GET", "If-None-Match", `"x"`, "Via", "1.1 cdn"},
+		{"GET"}, {"GET"}, {"HEAD"}, {"GET", "If-None-Match", `"x"`},
 		{"GET", "Max-Forwards", "9"}, {"HEAD", "TE", "gzip"},
 	}
 	check := func(c cdnClient, name, target, want string, header ...string) {
