@@ -19,6 +19,7 @@ type middleware struct {
 	cookie      string   // name of the token cookie; empty disables it
 	tokenParams []string // query parameters that may carry a token
 	tokenParam  string   // query parameter added to playlist URIs; empty disables that
+	templates   *templateCache
 }
 
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
@@ -33,6 +34,7 @@ func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, watches fu
 	case "query":
 		w.tokenParam = w.tokenParams[0]
 	}
+	w.templates = newTemplateCache(w.tokenParam)
 	if h, ok := next.(proxy.FastHandler); ok {
 		return &fastMiddleware{w, h}
 	}

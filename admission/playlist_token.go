@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 
 	"weir/admission/credentials"
 	"weir/proxy"
@@ -120,19 +121,53 @@ func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy
 	if p.Head || len(token) > maxCookie {
 		return nil
 	}
-	whole := *p
-	whole.AcceptEncoding, whole.Range = "", ""
-	whole.IsExtended = true
-	whole.RewriteLimit = maxFastRewrite
-	h := whole.OfferTo(m.hitter)
+	r, _ := tokenResponses.Get().(*tokenResponse)
+	if r == nil {
+		r = &tokenResponse{}
+		r.Done = r.done
+	}
+	r.request = *p
+	r.request.AcceptEncoding, r.request.Range = "", ""
+	r.request.IsExtended = true
+	r.request.RewriteLimit = maxFastRewrite
+	h := r.request.OfferTo(m.hitter)
+	r.request = proxy.FastRequest{}
 	if h == nil || !bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
+		tokenResponses.Put(r)
 		return h
 	}
-	text := m.newTokenRewriter(p.Viewer, p.Path, token).rewrite(bytes.Join(h.Body, nil))
-	h.Body = append(h.Body[:0], text)
-	h.ZeroCopy, h.IsShared = false, false
-	h.Header = rewrittenHeader(h.Header, len(text))
-	return h
+	r.original = h
+	r.text = m.newTokenRewriter(p.Viewer, p.Path, token).appendTo(r.text[:0], joined(h.Body))
+	r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
+	return &r.FastResponse
+}
+
+// joined returns the bytes of body, and copies them only if there are several buffers.
+func joined(body [][]byte) []byte {
+	if len(body) == 1 {
+		return body[0]
+	}
+	return bytes.Join(body, nil)
+}
+
+// A tokenResponse is a response of the next handler with a token in its body. It is pooled, since new memory is not in
+// the CPU's caches.
+type tokenResponse struct {
+	proxy.FastResponse
+	request  proxy.FastRequest // for the next handler
+	original *proxy.FastResponse
+	body     [1][]byte
+	text     []byte
+}
+
+var tokenResponses sync.Pool // of *tokenResponse
+
+// done implements FastResponse.Done.
+func (r *tokenResponse) done(n int64) {
+	r.original.Header = r.Header // its buffer, which may have grown
+	r.original.Done(n)
+	r.original, r.Header = nil, nil
+	tokenResponses.Put(r)
 }
 
 // bodyHeaders describe the bytes of a body, and are removed when it is rewritten.
@@ -155,27 +190,28 @@ func rewrittenHeader(header []byte, size int) []byte {
 
 // A tokenRewriter adds a viewer's token to the URIs of the playlist or MPD at path.
 type tokenRewriter struct {
-	name, token string
-	path        string
+	templates   *templateCache
+	token, path string
 	grant       *credentials.Grant
 	isMPD       bool
 }
 
 func (m *middleware) newTokenRewriter(v *proxy.Viewer, path, token string) tokenRewriter {
 	grant := v.Grant.(*credentials.Grant)
-	return tokenRewriter{name: m.tokenParam, token: token, path: path, grant: grant, isMPD: isMPD(path)}
+	return tokenRewriter{templates: m.templates, token: token, path: path, grant: grant, isMPD: isMPD(path)}
 }
 
-func (t tokenRewriter) rewrite(text []byte) []byte {
-	switch {
-	case t.isMPD:
-		return addTokenToMPD(text, t.name, t.grant.TokenForMPD(t.path, text))
-	case !t.grant.IsForManifest():
-		return addTokenToHLS(text, t.name, t.token)
+// appendTo appends text to b, with the token in its URIs.
+func (t tokenRewriter) appendTo(b, text []byte) []byte {
+	token := t.token
+	if t.isMPD {
+		token = t.grant.TokenForMPD(t.path, text)
+	} else if t.grant.IsForManifest() { // each URI may need another token
+		return append(b, manifesturi.ReplaceInHLS(text, func(uri string) string {
+			return withToken(uri, t.templates.name, t.grant.TokenFor(t.path, uri))
+		})...)
 	}
-	return manifesturi.ReplaceInHLS(text, func(uri string) string {
-		return withToken(uri, t.name, t.grant.TokenFor(t.path, uri))
-	})
+	return t.templates.get(text, t.isMPD).appendTo(b, url.QueryEscape(token))
 }
 
 // A playlistTokenInjector is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error
@@ -259,7 +295,7 @@ func (i *playlistTokenInjector) spill() error {
 	if n == 0 {
 		return bufio.ErrTooLong // the response is aborted
 	}
-	_, err := i.ResponseWriter.Write(i.rewrite(i.buf[:n]))
+	_, err := i.ResponseWriter.Write(i.appendTo(nil, i.buf[:n]))
 	i.buf, i.hasSpilled = slices.Delete(i.buf, 0, n), true
 	return err
 }
@@ -282,7 +318,7 @@ func (i *playlistTokenInjector) finish() {
 	}
 	text := i.buf
 	if decoded, ok := manifest.DecodeUpTo(text, i.Header().Get("Content-Encoding"), i.bufferLimit(limit)); ok {
-		text = i.rewrite(decoded)
+		text = i.appendTo(nil, decoded)
 		i.Header().Del("Content-Encoding")
 	}
 	if !i.hasSpilled {
