@@ -5,6 +5,7 @@ import (
 	"net"
 	"net/url"
 	"strings"
+	"time"
 )
 
 // A FastHandler is a Handler that can serve some requests without net/http. Package front offers it each simple GET or
@@ -39,6 +40,7 @@ type FastRequest struct {
 	AcceptEncoding, Origin, Referer string // the values of these headers
 
 	// IsExtended means that the request may have the fields below, "TE: trailers", or a Via header that names no Weir.
+	// It may also have come over HTTP/2.
 	IsExtended bool
 
 	IfNoneMatch, IfModifiedSince, Range, CacheControl string // the values of these headers
@@ -72,7 +74,7 @@ func (r *FastRequest) RawPath() string {
 // client. It then calls Done once, even after a failed write, to release cache memory. Until then it may modify Header
 // and the slice Body, but not the body's bytes.
 type FastResponse struct {
-	Header []byte        // status line and headers, including the empty line
+	Header []byte        // status line and headers with canonical names, including the empty line
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
 	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 
@@ -84,6 +86,8 @@ type FastResponse struct {
 	// IsShared promises that the bytes of Body are not modified for as long as there is a reference to them. Responses
 	// with the same buffers may then be sent from one copy in the kernel.
 	IsShared bool
+	// WriteTimeout, if not 0, is how long an HTTP/2 client may take for each MiB of the body.
+	WriteTimeout time.Duration
 	// Deprecated: IsPopular has no effect.
 	IsPopular bool
 

@@ -88,11 +88,13 @@ func BenchmarkHit(b *testing.B) {
 func BenchmarkParseFastRequest(b *testing.B) {
 	request := []byte(httpRequest("GET /live/cam/segment.ts?token=x", "User-Agent: Mozilla/5.0 (X11; Linux x86_64)",
 		"Accept: */*", "Accept-Encoding: gzip", "Connection: keep-alive"))
-	remote := netip.MustParseAddrPort("192.0.2.7:50000")
+	f, remote := &Front{}, netip.MustParseAddrPort("192.0.2.7:50000")
 	b.ReportAllocs()
 	for b.Loop() {
-		r, _ := parseFastRequest(request)
-		r.newHitQuery(remote)
+		x := newExchange(remote, nil)
+		x.parse(request)
+		x.describe(&x.request, f.newViewer(x, x.method()))
+		x.release()
 	}
 }
 

@@ -1,7 +1,6 @@
 package front
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -15,9 +14,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/outcome"
-	"weir/proxy/roster"
 	"weir/proxy/tcp"
 )
 
@@ -40,7 +36,7 @@ func (l fastPathListener) Accept() (net.Conn, error) {
 // path only if the handler is a [proxy.FastHandler].
 func (f *Front) newFastPathConn(c *conn, stream net.Conn) *fastPathConn {
 	fast := &fastPathConn{conn: c, stream: stream, wire: stream, f: f, addr: addrPort(c.RemoteAddr())}
-	if fast.handler, _ = f.cfg.Handler.(proxy.FastHandler); fast.handler == nil {
+	if f.fastHandler == nil {
 		fast.state = untracked
 	}
 	return fast
@@ -59,11 +55,10 @@ func (f *Front) newFastPathConn(c *conn, stream net.Conn) *fastPathConn {
 // The fields above mu belong to net/http's reading goroutine. Where net/http uses two in turn, it synchronizes them.
 type fastPathConn struct {
 	*conn
-	stream  net.Conn // conn, or TLS over it
-	wire    net.Conn // stream, with the records of each write joined
-	f       *Front
-	handler proxy.FastHandler
-	addr    netip.AddrPort
+	stream net.Conn // conn, or TLS over it
+	wire   net.Conn // stream, with the records of each write joined
+	f      *Front
+	addr   netip.AddrPort
 
 	// What net/http would put into a request.
 	requestCtx context.Context // canceled by the watcher, and by End
@@ -77,10 +72,6 @@ type fastPathConn struct {
 	lastResponse    time.Time         // end of the last fast-path response; zero after passToNetHTTP
 	stallDeadline   time.Time         // current write deadline, or zero
 	pipelined       []byte            // read after the current request
-	checked         *proxy.Viewer     // already checked for the request just passed to the handler
-	refusal         error             // the result of that check
-	rules           httprule.Chain    // of the current hit; the slice is reused
-	vec, out        net.Buffers       // the current response, and its unwritten part
 
 	mu       sync.Mutex // acquired before Front.mu
 	busy     bool       // a request is in progress; Close is deferred
@@ -285,115 +276,63 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	if c.f.draining.Load() {
 		return 0, nil // net/http handles graceful shutdown
 	}
-	r, n := parseFastRequest(b)
-	if n == 0 || r.path == readyPath { // a health check bypasses admission control
+	x := newExchange(c.addr, c.conn)
+	defer x.release()
+	n = x.parse(b)
+	if n == 0 || x.path == readyPath { // a health check bypasses admission control
 		return 0, nil
 	}
 	c.pipelined = b[n:]
 	c.beginRequest()
 	defer c.endRequest()
-	start := time.Now()
-	q := r.newHitQuery(c.f.clientAddr(c.addr, r.get))
-	q.viewer.Forwarded = c.f.forwardedURL(c.addr, r.get)
-	q.viewer.Secure, q.viewer.Certificate = c.records != nil, c.certName
-	q.viewer.CanRedirect = c.f.canRedirect(&q.viewer)
-	set := c.f.rules.Load()
-	answer := c.answerOf(set, &r, &q.viewer)
-	if answer.Action != httprule.Serve {
-		return c.serveMiss(&r, n)
+	x.viewer = c.f.newViewer(x, x.method())
+	x.viewer.Secure, x.viewer.Certificate = c.records != nil, c.certName
+	if h := c.f.findHit(c.requestCtx, x, c); h != nil {
+		return n, c.writeHit(x, h)
 	}
-	c.refusal = c.f.cfg.Gate.Check(c.requestCtx, &q.viewer)
-	if c.refusal == nil && !r.needsHandler {
-		q.request.Served = c
-		c.rules = set.AppendMatches(c.rules[:0], r.path)
-		rules := httprule.Editor{Rules: c.rules, Site: q.request.Origin, Viewer: &q.viewer}
-		if h := findHit(c.handler, &q.request, c.rules); h != nil {
-			policy := cachePolicy{isProtected: q.viewer.Protected || answer.DependsOnReferer, rules: rules}
-			return n, c.writeHit(h, policy, c.beginRecord(&r, &q.viewer, start))
-		}
-	}
-	c.checked = &q.viewer
-	return c.serveMiss(&r, n)
-}
-
-// serveMiss is serveOne for a request of n bytes that is no hit.
-func (c *fastPathConn) serveMiss(r *fastPathRequest, n int) (int, error) {
-	u, err := url.ParseRequestURI(r.target)
+	u, err := url.ParseRequestURI(x.target)
 	if err != nil {
 		return 0, nil
 	}
-	defer func() { c.checked = nil }() // a rule may answer without taking it
-	return n, c.serveInline(r, u)
+	return n, c.serveInline(x, u)
 }
 
-// findHit returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
-func findHit(handler proxy.FastHandler, r *proxy.FastRequest, rules httprule.Chain) *proxy.FastResponse {
-	if needsSlashGuard(r.Viewer, r.Viewer.Target) { // upstreamPath changes the path
-		return nil
+// writeHit sends a response, and ends its record. It fails if the client stalls, but not if it is merely slow. A
+// disconnect during a wait is noticed only afterward.
+func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (err error) {
+	x.record.Protocol = "HTTP/1.1"
+	defer func() { c.f.endHit(x, h, err) }() // also if Wait panics
+	if err := c.f.beginHit(c.requestCtx, x, h); err != nil {
+		return err
 	}
-	if r.Origin == httprule.OpaqueSite && roster.IsRedirected(r.Viewer) { // see prepareRedirect
-		return nil
-	}
-	r.Query = r.Viewer.Query // without the credentials
-	dropHeaders(rules, r)
-	h := r.OfferTo(handler)
-	if h != nil && h.Wait == nil && needsPublicWriter(r.Viewer) && hasPathHeader(h.Header) {
-		h.Done(0)
-		return nil
-	}
-	return h
-}
-
-// writeHit sends a response, and ends its record. It fails if the client stalls, but not if it is merely slow.
-func (c *fastPathConn) writeHit(h *proxy.FastResponse, policy cachePolicy, rec *outcome.Record) (err error) {
-	var sent int64
-	rec.Status = outcome.StatusClosed
-	defer func() { // also if Wait panics
-		rec.Bytes = max(sent, 0)
-		h.Done(rec.Bytes)
-		if err != nil {
-			rec.Reason = cmp.Or(rec.Reason, reasonOfWriteError(err))
-		}
-		c.endRecord(rec)
-	}()
-	if h.Wait != nil {
-		h.Wait(c.requestCtx)                       // a disconnect is noticed only afterward
-		if err := c.requestCtx.Err(); err != nil { // the response may be that of a wait that was cut short
-			return err
-		}
-	}
-	rec.SetFastResponse(h)
 	c.markServed()
-	if c.f.outcomes != nil {
-		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], outcome.IDHeader+": "...)
-		h.Header = append(rec.ID.AppendTo(h.Header), "\r\n\r\n"...)
-	}
-	h.Header = policy.applyEncoded(h.Header)
-	c.vec = append(append(c.vec[:0], h.Header), h.Body...)
+	c.l.hits.Add(1)
+	x.vec = append(append(x.usualBuffers[:0], h.Header), h.Body...)
+	var sent int64
 	switch {
 	case c.records != nil:
-		sent, err = c.writeSecure()
+		sent, err = c.writeSecure(x.vec)
 	case h.ZeroCopy:
-		sent, err = c.writePlain(tcp.WritePages)
+		sent, err = c.writePlain(&x.vec, tcp.WritePages)
 	case h.IsShared:
-		sent, err = c.writePlain(tcp.BodyWriter(h.Body))
+		sent, err = c.writePlain(&x.vec, tcp.BodyWriter(h.Body))
 	default:
-		sent, err = c.writePlain(tcp.WriteBuffers)
+		sent, err = c.writePlain(&x.vec, tcp.WriteBuffers)
 	}
-	clear(c.vec[:cap(c.vec)]) // an idle connection holds no body and no record
-	sent -= int64(len(h.Header))
+	x.record.Bytes = max(sent-int64(len(h.Header)), 0)
 	c.lastResponse = time.Now()
 	return err
 }
 
-// writePlain writes c.vec to the socket.
-func (c *fastPathConn) writePlain(write func(net.Conn, *net.Buffers) (int64, error)) (sent int64, err error) {
-	c.out = c.vec
+// writePlain writes vec to the socket, and consumes it.
+func (c *fastPathConn) writePlain(
+	vec *net.Buffers, write func(net.Conn, *net.Buffers) (int64, error),
+) (sent int64, err error) {
 	var progress tcpAckProgress
 	for more := true; more; {
 		c.refreshDeadline()
 		var n int64
-		n, err = write(c.Conn, &c.out)
+		n, err = write(c.Conn, vec)
 		c.Sent(int(n))
 		sent += n
 		more = errors.Is(err, os.ErrDeadlineExceeded) &&
@@ -402,23 +341,23 @@ func (c *fastPathConn) writePlain(write func(net.Conn, *net.Buffers) (int64, err
 	return sent, err
 }
 
-// writeSecure writes c.vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it. That needs
+// writeSecure writes vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it. That needs
 // Linux, so the deadline also moves after each batch.
-func (c *fastPathConn) writeSecure() (sent int64, err error) {
+func (c *fastPathConn) writeSecure(vec net.Buffers) (sent int64, err error) {
 	size := 0
-	for _, b := range c.vec {
+	for _, b := range vec {
 		size += len(b)
 	}
 	if c.records.expect(size); size <= maxRecordPayload { // one record costs less than two, even with the copy
 		record := recordPool.Get().(*[maxRecordPayload]byte)
 		defer recordPool.Put(record)
 		joined := record[:0]
-		for _, b := range c.vec {
+		for _, b := range vec {
 			joined = append(joined, b...)
 		}
-		c.vec = append(c.vec[:0], joined)
+		vec = append(vec[:0], joined)
 	}
-	for _, b := range c.vec {
+	for _, b := range vec {
 		for len(b) > 0 && err == nil {
 			c.refreshDeadline()
 			var n int
@@ -437,15 +376,4 @@ func (c *fastPathConn) refreshDeadline() {
 		c.stallDeadline = now.Add(d)
 		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write reports it
 	}
-}
-
-// takeCheckResult returns the viewer and admission control's decision if the fast path checked the request for target
-// before passing it on. Otherwise it returns nil. Only that request's handler may call it.
-func (c *fastPathConn) takeCheckResult(target string) (v *proxy.Viewer, refusal error) {
-	v, refusal = c.checked, c.refusal
-	c.checked, c.refusal = nil, nil
-	if v == nil || v.Target != target {
-		return nil, nil
-	}
-	return v, refusal
 }

@@ -23,9 +23,13 @@ func FuzzParseFastRequest(f *testing.F) {
 	f.Add(httpRequest("GET /a", "X-Forwarded-For: 198.51.100.1, 192.0.2.8", "Cookie: a=b; c=d"))
 	f.Add(httpRequest("GET /a", "X-forwarded-for: ", "Forwarded: for=198.51.100.1"))
 	f.Add(httpRequest("GET /a", "Forwarded: for=\"[2001:db8::9]:80\"; by=x"))
+	f.Add(httpRequest("GET /a", "range: bytes=0-", "If-None-Match: *", "Referer: x", "Via: 1.1 cdn", "te: trailers"))
+	f.Add(httpRequest("GET /a", "If-Range: x", "Cache-Control: no-cache", "If-Modified-Since: y", "Origin: z"))
+	f.Add(httpRequest("GET /a", "weir-a-name-of-more-than-thirty-one-bytes: x"))
 	front := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("192.0.2.0/24")}}}}
 	f.Fuzz(func(t *testing.T, in string) {
-		r, n := parseFastRequest([]byte(in))
+		r := &exchange{remote: netip.MustParseAddrPort("192.0.2.7:50000")}
+		n := r.parse([]byte(in))
 		if n == 0 {
 			return
 		}
@@ -38,37 +42,37 @@ func FuzzParseFastRequest(f *testing.F) {
 		if err != nil || h.URL.Opaque != "" || h.URL.Host != "" {
 			t.Fatalf("%q: path %v", in[:n], err)
 		}
-		remote := netip.MustParseAddrPort("192.0.2.7:50000")
-		q := r.newHitQuery(front.clientAddr(remote, r.get))
-		h.RemoteAddr = "[::ffff:192.0.2.7]:50000"
-		viewer := newHTTPViewer(front.requestAddr(h), h.Method, h.RequestURI, viewerPath, h.URL.RawQuery, h.Header.Get)
-		viewer.Host = h.Host
+		var got proxy.FastRequest
+		r.describe(&got, front.newViewer(r, r.method()))
+		viewer := front.viewerAt(r.remote, h.Header)
+		viewer.Method, viewer.Host = h.Method, h.Host
+		viewer.Target, viewer.Path = h.RequestURI, viewerPath
+		viewer.Query, viewer.UserAgent = h.URL.RawQuery, h.UserAgent()
+		viewer.Authorization, viewer.Cookie = h.Header.Get("Authorization"), h.Header.Get("Cookie")
 		want := proxy.FastRequest{
 			Head: h.Method == http.MethodHead, Host: h.Host, Path: path, Raw: proxy.RawPath(h.URL, path) != "",
-			Query: h.URL.RawQuery, Viewer: q.request.Viewer, AcceptEncoding: h.Header.Get("Accept-Encoding"),
-			Origin: h.Header.Get("Origin"),
+			Query: h.URL.RawQuery, Viewer: got.Viewer, AcceptEncoding: h.Header.Get("Accept-Encoding"),
+			Origin: h.Header.Get("Origin"), Referer: h.Referer(), IsExtended: r.header.class > plainRequest,
+			IfNoneMatch: h.Header.Get("If-None-Match"), IfModifiedSince: h.Header.Get("If-Modified-Since"),
+			Range: h.Header.Get("Range"), CacheControl: h.Header.Get("Cache-Control"),
 		}
-		if q.request != want || *q.request.Viewer != viewer {
-			t.Errorf("%q: %+v of %+v, net/http has %+v of %+v", in[:n], q.request, *q.request.Viewer, want, viewer)
+		isOffered := r.header.class <= extendedRequest
+		if (isOffered && got != want) || *got.Viewer != *viewer {
+			t.Errorf("%q: %+v of %+v, net/http has %+v of %+v", in[:n], got, *got.Viewer, want, *viewer)
 		}
-		if got, want := q.request.RawPath(), proxy.RawPath(h.URL, path); got != want {
+		if got, want := got.RawPath(), proxy.RawPath(h.URL, path); got != want {
 			t.Errorf("%q: raw path %q, net/http has %q", in[:n], got, want)
 		}
 		if h.Close || h.ContentLength != 0 || h.Proto != "HTTP/1.1" || br.Buffered() > 0 ||
 			!strings.HasSuffix(in[:n], "\r\n\r\n") {
 			t.Errorf("%q: %+v", in[:n], h)
 		}
-		if got := r.header(); !reflect.DeepEqual(got, h.Header) {
+		if got := r.allFields(); !reflect.DeepEqual(got, h.Header) {
 			t.Errorf("%q: header %q, net/http has %q", in[:n], got, h.Header)
 		}
 		for name := range h.Header {
-			isExtended := headerNames(extendedHeaders[:]).has(name)
-			isUnmarked := handlerHeaders.has(name) && !r.needsHandler
-			if isExtended {
-				isUnmarked = !q.request.IsExtended
-			}
-			if netHTTPHeaders.has(name) || isUnmarked {
-				t.Errorf("%q is plain with %s", in[:n], name)
+			if want := classOfHeader(name); r.header.class < want || want == netHTTPRequest {
+				t.Errorf("%q has the class %d with %s", in[:n], r.header.class, name)
 			}
 		}
 		if c, ok := h.Header["Connection"]; ok &&
@@ -76,6 +80,26 @@ func FuzzParseFastRequest(f *testing.F) {
 			t.Errorf("%q: Connection %q", in[:n], c)
 		}
 	})
+}
+
+// classOfHeader returns the lowest class of a request with a header, whose name is canonical.
+func classOfHeader(name string) requestClass {
+	switch name {
+	case "If-None-Match", "If-Modified-Since", "Range", "Cache-Control", "Via", "Te":
+		return extendedRequest
+	case "Max-Forwards":
+		return handlerRequest
+	case "Upgrade", "Expect", "Content-Length", "Transfer-Encoding", "Trailer", "Pragma", "Http2-Settings",
+		tunnelCookieHeader:
+		return netHTTPRequest
+	}
+	switch prefix, rest, _ := strings.Cut(name, "-"); {
+	case prefix == "If" && rest != "":
+		return handlerRequest
+	case (prefix == "Proxy" || prefix == "Weir") && rest != "":
+		return netHTTPRequest
+	}
+	return plainRequest
 }
 
 // The isCanonical shortcut gives the same result as cleaning the path.

@@ -3,14 +3,10 @@ package front
 import (
 	"bytes"
 	"net/http"
-	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/outcome"
 )
 
 // A requestParseState tracks the position in an HTTP request up to which net/http has read.
@@ -44,91 +40,44 @@ func (p requestParseState) advance(b []byte) requestParseState {
 	return p
 }
 
-// A fastPathRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. Its strings are
-// parts of a copy of the request line, and of one of the header.
+// A fastPathRequest is a parsed GET or HEAD that qualifies for the fast path; see [proxy.FastRequest]. With HTTP/1.1,
+// its strings are parts of a copy of the request line, and of one of the header.
 type fastPathRequest struct {
 	head                    bool
+	raw                     bool   // see proxy.FastRequest
 	target                  string // as received
 	viewerPath, path, query string
-	raw                     bool // see proxy.FastRequest
 	host                    string
-	hosts                   int
 	fields                  string // the header lines
-	needsHandler            bool   // a header keeps it from being a hit
-	isExtended              bool   // it has one of extendedHeaders
-	headers                 [len(keptHeaders)]headerValueCount
-	extended                [len(extendedHeaders)]string
+	header                  requestHeader
 }
 
-// extendedHeaders lists the request headers with which only a [proxy.ExtendedFastHandler] can serve a hit.
-var extendedHeaders = [...]string{"If-None-Match", "If-Modified-Since", "Range", "Cache-Control", "Via", "TE"}
-
-// keptHeaders lists the request headers whose values the fast path stores, because they identify the viewer, select
-// the response or are logged. A request that repeats one, or has both Forwarded and X-Forwarded-For, goes to net/http.
-var keptHeaders = [...]string{
-	"Accept-Encoding", "Authorization", "Cookie", "Origin", "User-Agent", xForwardedFor, forwarded,
-	xForwardedProto, xForwardedHost, xForwardedPrefix,
-	"Referer", outcome.IDHeader, outcome.CMCDSessionHeader, outcome.CMCDStatusHeader,
-}
-
-// headerValueCount holds a request header's value and its number of occurrences.
-type headerValueCount struct {
-	value string
-	count int
-}
-
-// A headerNames lists header names. One that ends in a hyphen is a prefix.
-type headerNames []string
-
-var (
-	// netHTTPHeaders send a request to net/http.
-	netHTTPHeaders = headerNames{"Upgrade", "Expect", "Content-Length", "Transfer-Encoding", "Trailer", "Pragma",
-		"Http2-Settings", tunnelCookieHeader, "Proxy-", "Weir-"}
-	// handlerHeaders, except for extendedHeaders, send a request to ServeHTTP.
-	handlerHeaders = headerNames{"Max-Forwards", "If-"}
-)
-
-func (names headerNames) has(name string) bool {
-	for _, n := range names {
-		if equalFold(name, n) || n[len(n)-1] == '-' && len(name) > len(n) && equalFold(name[:len(n)], n) {
-			return true
-		}
-	}
-	return false
-}
-
-// parseFastRequest parses the request at the start of b and returns its length, or 0 if it is incomplete, malformed or
-// does not qualify for the fast path. It is stricter than net/http, which gets everything rejected here, so that no
-// request can be parsed in two ways (RFC 9112 §2.2, §5, §11).
-func parseFastRequest(b []byte) (r fastPathRequest, n int) {
+// parse parses the request at the start of b and returns its length, or 0 if it is incomplete, malformed or does not
+// qualify for the fast path. It is stricter than net/http, which gets everything rejected here, so that no request can
+// be parsed in two ways (RFC 9112 §2.2, §5, §11).
+func (r *fastPathRequest) parse(b []byte) (n int) {
 	if len(b) < 4 || b[0] != 'G' && b[0] != 'H' {
-		return r, 0
+		return 0
 	}
 	end := bytes.Index(b, []byte("\r\n\r\n"))
 	if end < 0 {
-		return r, 0
+		return 0
 	}
 	first, rest, _ := bytes.Cut(b[:end+2], []byte("\r\n"))
-	line, headers := string(first), string(rest) // two copies, because a cached object keeps its path
-	if !r.parseRequestLine(line) {
-		return r, 0
+	if !r.parseRequestLine(string(first)) { // a copy of its own, because a cached object keeps its path
+		return 0
 	}
-	for r.fields = headers; headers != ""; {
-		line, headers, _ = strings.Cut(headers, "\r\n")
-		if !r.parseHeader(line) {
-			return r, 0
-		}
+	r.fields = string(rest)
+	if !r.header.parse(r.fields) || r.header.class == netHTTPRequest || r.header.namesTwoClients() {
+		return 0
 	}
-	if r.hosts != 1 || slices.ContainsFunc(r.headers[:], headerValueCount.isRepeated) ||
-		r.get(xForwardedFor) != "" && r.get(forwarded) != "" {
-		return r, 0
+	r.host = r.header.get(hostField)
+	if r.host == "" || !allInClass(r.host, inHost) {
+		return 0
 	}
-	return r, end + 4
+	return end + 4
 }
 
-func (h headerValueCount) isRepeated() bool { return h.count > 1 }
-
-// parseRequestLine accepts only the origin-form (RFC 9112 §3.2.1).
 func (r *fastPathRequest) parseRequestLine(line string) bool {
 	target, get := strings.CutPrefix(line, "GET ")
 	if !get {
@@ -137,7 +86,12 @@ func (r *fastPathRequest) parseRequestLine(line string) bool {
 		}
 	}
 	target, ok := strings.CutSuffix(target, " HTTP/1.1")
-	if !ok || !strings.HasPrefix(target, "/") || !allInClass(target, inTarget) {
+	return ok && r.parseTarget(target)
+}
+
+// parseTarget accepts only the origin-form (RFC 9112 §3.2.1).
+func (r *fastPathRequest) parseTarget(target string) bool {
+	if !strings.HasPrefix(target, "/") || !allInClass(target, inTarget) {
 		return false
 	}
 	r.target = target
@@ -152,72 +106,25 @@ func (r *fastPathRequest) parseRequestLine(line string) bool {
 	return true
 }
 
-// parseHeader parses a header line. It rejects folded lines and headers that need net/http.
-func (r *fastPathRequest) parseHeader(line string) bool {
-	i := strings.IndexByte(line, ':')
-	if i <= 0 || !allInClass(line[:i], inToken) || !allInClass(line[i:], inValue) {
-		return false
-	}
-	name, value := line[:i], strings.Trim(line[i+1:], " ")
-	switch {
-	case equalFold(name, "Host"):
-		r.host = value
-		r.hosts++
-		return value != "" && allInClass(value, inHost)
-	case equalFold(name, "Connection"):
-		return equalFold(value, "keep-alive")
-	case equalFold(name, "TE") && !equalFold(value, "trailers"):
-		return false
-	case equalFold(name, "Via") && strings.Contains(value, "weir-"): // a lower tier, or a loop
-		r.needsHandler = true
-	}
-	for i, cached := range keptHeaders {
-		if equalFold(name, cached) {
-			r.headers[i] = headerValueCount{value, r.headers[i].count + 1}
-			return true
+// parse adds header lines, each of which ends in CRLF. It rejects malformed and folded ones.
+func (h *requestHeader) parse(lines string) bool {
+	for lines != "" {
+		colon := spanOfClass(lines, inToken)
+		end := colon + spanOfClass(lines[colon:], inValue)
+		if colon == 0 || !strings.HasPrefix(lines[colon:], ":") || !strings.HasPrefix(lines[end:], "\r\n") {
+			return false
 		}
-	}
-	for i, extended := range extendedHeaders {
-		if equalFold(name, extended) {
-			r.setExtended(i, value)
-			return true
+		if field, ok := lookUpHeader(lines[:colon]); ok {
+			h.add(field, strings.Trim(lines[colon+1:end], " "))
 		}
+		lines = lines[end+2:]
 	}
-	r.needsHandler = r.needsHandler || handlerHeaders.has(name)
-	return !netHTTPHeaders.has(name)
+	return true
 }
 
-// setExtended stores the value of extendedHeaders[i]. A FastRequest cannot express an empty or a repeated header.
-func (r *fastPathRequest) setExtended(i int, value string) {
-	if value == "" || r.extended[i] != "" {
-		r.needsHandler = true
-	}
-	r.isExtended = true
-	r.extended[i] = value
-}
-
-// getExtended returns the value of one of extendedHeaders.
-func (r *fastPathRequest) getExtended(name string) string {
-	return r.extended[slices.Index(extendedHeaders[:], name)]
-}
-
-// equalFold is [strings.EqualFold] with a shortcut: nearly all header names differ in length.
-func equalFold(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }
-
-// get returns the value of one of keptHeaders, like [http.Header.Get].
-func (r *fastPathRequest) get(name string) string {
-	i := slices.Index(keptHeaders[:], name)
-	if i < 0 {
-		panic("BUG: " + name + " is not kept")
-	}
-	return r.headers[i].value
-}
-
-// A fastPathArgs holds the request and the viewer for FastHandler.Hit, so that both take one allocation. A hit's only
-// other allocations are the copies of the request's text.
-type fastPathArgs struct {
-	request proxy.FastRequest
-	viewer  proxy.Viewer
+// namesTwoClients reports whether both forwarding headers are present; see Front.alternateAddr.
+func (h *requestHeader) namesTwoClients() bool {
+	return h.get(forwardedForField) != "" && h.get(forwardedField) != ""
 }
 
 func (r *fastPathRequest) method() string {
@@ -227,30 +134,17 @@ func (r *fastPathRequest) method() string {
 	return http.MethodGet
 }
 
-func (r *fastPathRequest) newHitQuery(remote netip.AddrPort) *fastPathArgs {
-	q := &fastPathArgs{viewer: newHTTPViewer(remote, r.method(), r.target, r.viewerPath, r.query, r.get)}
-	q.viewer.Host = r.host
-	q.request = proxy.FastRequest{
-		Head: r.head, Raw: r.raw, Host: r.host, Path: r.path, Query: r.query, Viewer: &q.viewer,
-		AcceptEncoding: r.get("Accept-Encoding"), Origin: r.get("Origin"), Referer: r.get("Referer"),
-		IsExtended: r.isExtended, Range: r.getExtended("Range"), CacheControl: r.getExtended("Cache-Control"),
-		IfNoneMatch: r.getExtended("If-None-Match"), IfModifiedSince: r.getExtended("If-Modified-Since"),
-	}
-	return q
-}
-
-// dropHeaders is [httprule.Chain.DropHeaders] for the headers that select the form of a hit.
-func dropHeaders(rules httprule.Chain, r *proxy.FastRequest) {
-	drop := func(name string, value *string) {
-		if rules.Drops(name) {
-			*value = ""
-		}
-	}
-	drop("Accept-Encoding", &r.AcceptEncoding)
-	drop("Cache-Control", &r.CacheControl)
-	drop("If-Modified-Since", &r.IfModifiedSince)
-	drop("If-None-Match", &r.IfNoneMatch)
-	drop("Origin", &r.Origin)
+// describe fills in the request for a handler. v is its checked viewer, whose query has no credentials.
+func (r *fastPathRequest) describe(p *proxy.FastRequest, v *proxy.Viewer) {
+	h := &r.header
+	p.Head, p.Raw = r.head, r.raw
+	p.Host, p.Path = r.host, r.path
+	p.Viewer, p.Query = v, v.Query
+	p.AcceptEncoding = h.get(acceptEncodingField)
+	p.Origin, p.Referer = h.get(originField), h.get(refererField)
+	p.IsExtended = h.class >= extendedRequest
+	p.IfNoneMatch, p.IfModifiedSince = h.get(ifNoneMatchField), h.get(ifModifiedSinceField)
+	p.Range, p.CacheControl = h.get(rangeField), h.get(cacheControlField)
 }
 
 // A charClassMask is a bit mask of character classes.
@@ -287,11 +181,14 @@ var byteClasses = func() (t [256]charClassMask) {
 	return t
 }()
 
-func allInClass(s string, c charClassMask) bool {
+func allInClass(s string, c charClassMask) bool { return spanOfClass(s, c) == len(s) }
+
+// spanOfClass returns how many bytes at the start of s are in the class.
+func spanOfClass(s string, c charClassMask) int {
 	for i := range len(s) {
 		if byteClasses[s[i]]&c == 0 {
-			return false
+			return i
 		}
 	}
-	return true
+	return len(s)
 }

@@ -6,7 +6,6 @@ import (
 	"io"
 	"net"
 	"net/http"
-	"net/netip"
 	"regexp"
 	"slices"
 	"strconv"
@@ -328,8 +327,12 @@ func (e *extendedEchoHandler) ExtendedHandler() proxy.FastHandler { return e }
 func TestExtendedRequestsNeedAnExtendedHandler(t *testing.T) {
 	extended := &extendedEchoHandler{}
 	isHit := func(h proxy.FastHandler, header string) bool {
-		r, n := parseFastRequest([]byte(httpRequest("GET /a", header)))
-		return n > 0 && !r.needsHandler && findHit(h, &r.newHitQuery(netip.AddrPort{}).request, nil) != nil
+		f, x := &Front{cfg: Config{Gate: proxy.Open}, fastHandler: h}, &exchange{}
+		if x.parse([]byte(httpRequest("GET /a", header))) == 0 {
+			return false
+		}
+		x.viewer = f.newViewer(x, x.method())
+		return f.findHit(t.Context(), x, nil) != nil
 	}
 	for _, header := range []string{
 		"If-None-Match: *", "if-modified-since: x", "Range: bytes=0-", "Cache-Control: no-cache", "Via: 1.1 cdn",

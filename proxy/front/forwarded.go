@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/netip"
 	"strings"
+
+	"weir/proxy"
 )
 
 // Headers in which a proxy reports the client's address. A proxy that sets only one of them forwards the other
@@ -14,47 +16,44 @@ const (
 	forwarded     = "Forwarded"
 )
 
-// clientAddr returns the client's address for a request received from remote. Forwarding headers count only if remote
-// is a trusted proxy. headers returns all values of a header, joined with commas.
-func (f *Front) clientAddr(remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
-	if !f.cfg.Forwarded.contains(remote.Addr()) {
-		return remote
-	}
-	return f.addrFromHeader(f.addrHeader(remote, headers), remote, headers)
+// applyForwarding replaces the address of a trusted proxy in v with what the proxy reports about its client.
+func (f *Front) applyForwarding(v *proxy.Viewer, h *requestHeader) {
+	remote := v.Addr
+	field := f.addrHeader(remote, h)
+	v.Addr = f.addrFromHeader(field, remote, h)
+	v.Otherwise = f.alternateAddr(remote, v.Addr.Addr(), h)
+	v.Forwarded = forwardedURL(h, field)
 }
 
-// addrHeader returns the name of the header in which the trusted proxy at remote reports the client's address.
-func (f *Front) addrHeader(remote netip.AddrPort, headers func(name string) string) string {
-	if name := f.cfg.forwardedHeader(remote.Addr()); name != "" {
-		return name
+// addrHeader returns the header in which the proxy at remote reports the client's address.
+func (f *Front) addrHeader(remote netip.AddrPort, h *requestHeader) knownHeader {
+	name := f.cfg.forwardedHeader(remote.Addr())
+	if name == forwarded || (name == "" && h.get(forwardedForField) == "") {
+		return forwardedField
 	}
-	if headers(xForwardedFor) == "" {
-		return forwarded
-	}
-	return xForwardedFor
+	return forwardedForField
 }
 
 // alternateAddr returns a second candidate for the client's address, taken from the Forwarded header. There is one only
-// if a trusted proxy sent both Forwarded and X-Forwarded-For, and the configuration does not say which of them that
-// proxy sets. It returns nil if the two headers agree or Forwarded names no client.
-func (f *Front) alternateAddr(remote netip.AddrPort, headers func(name string) string) *netip.Addr {
-	if !f.cfg.Forwarded.contains(remote.Addr()) || f.cfg.forwardedHeader(remote.Addr()) != "" ||
-		headers(xForwardedFor) == "" || headers(forwarded) == "" {
+// if the trusted proxy at remote sent both Forwarded and X-Forwarded-For, and the configuration does not say which of
+// them that proxy sets. It returns nil if Forwarded names the same client, or none.
+func (f *Front) alternateAddr(remote netip.AddrPort, client netip.Addr, h *requestHeader) *netip.Addr {
+	if !h.namesTwoClients() || f.cfg.forwardedHeader(remote.Addr()) != "" {
 		return nil
 	}
-	other := f.addrFromHeader(forwarded, remote, headers).Addr()
-	if other == remote.Addr() || other == f.clientAddr(remote, headers).Addr() {
+	other := f.addrFromHeader(forwardedField, remote, h).Addr()
+	if other == remote.Addr() || other == client {
 		return nil
 	}
 	return &other
 }
 
-// addrFromHeader returns the client's address according to the named header.
-func (f *Front) addrFromHeader(name string, remote netip.AddrPort, headers func(name string) string) netip.AddrPort {
-	if name == forwarded {
-		return f.firstUntrustedHop(remote, headers(forwarded), parseForwardedHop)
+// addrFromHeader returns the client's address according to one of the two forwarding headers.
+func (f *Front) addrFromHeader(field knownHeader, remote netip.AddrPort, h *requestHeader) netip.AddrPort {
+	if field == forwardedField {
+		return f.firstUntrustedHop(remote, h.get(field), parseForwardedHop)
 	}
-	return f.firstUntrustedHop(remote, headers(xForwardedFor), parseXFFHop)
+	return f.firstUntrustedHop(remote, h.get(field), parseXFFHop)
 }
 
 // firstUntrustedHop walks a forwarding chain from right to left and returns the first address that is not a trusted

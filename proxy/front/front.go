@@ -93,6 +93,7 @@ type Config struct {
 type Front struct {
 	cfg                Config
 	log                *zap.Logger
+	fastHandler        proxy.FastHandler // cfg.Handler, if it is one
 	outcomes           *outcome.Recorder // may be nil
 	certs              *certStore        // nil without TLS
 	http, https        *listener         // nil if disabled
@@ -110,7 +111,7 @@ type Front struct {
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
-	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn or *http.Request
+	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn, *http2Writer or *http.Request
 	empty   chan struct{}              // closed when viewers becomes empty; nil without a waiter
 }
 
@@ -129,6 +130,7 @@ func New(cfg Config) (*Front, error) {
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
 		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1), outcomes: outcome.Of(cfg.Gate),
 	}
+	f.fastHandler, _ = cfg.Handler.(proxy.FastHandler)
 	f.rules.Store(cfg.Rules)
 	f.drainTimeout.Store(int64(cfg.DrainTimeout))
 	if cfg.hasTLS() {

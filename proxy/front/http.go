@@ -79,42 +79,53 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// serveHTTP validates and normalizes a request, checks it with admission control, and passes it to the handler.
+// serveHTTP serves a request that net/http has parsed.
 func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
-	answer := f.answerOf(r)
-	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
-		return
-	}
+	x := newExchange(remoteAddr(r), http1Conn(r))
+	defer x.release()
+	x.header.read(r.Header)
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
 		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
 		if r.Method != http.MethodHead { // its body is discarded
 			h2.records = records
 		}
 		defer h2.finish()
+		if f.serveHTTP2Hit(h2, r, x) {
+			return
+		}
 		w = h2
+	}
+	f.serveRequest(w, r, x)
+}
+
+// serveRequest validates and normalizes a request that is no hit, checks it with admission control, and passes it to
+// the handler.
+func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange) {
+	answer := f.answerOf(r, x)
+	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
+		return
 	}
 	f.limitBody(w, r)
 	if isHTTPHealthCheck(r) || answer.Action == httprule.CheckHealth {
-		f.serveHTTPHealthCheck(w, r, http1Conn(r))
+		f.serveHTTPHealthCheck(w, r, x.conn)
 		return
 	}
 	if isNavigation(r) {
 		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
 	start := time.Now()
-	path, rules, err := f.admitHTTP(r, answer)
-	v := rules.Viewer
-	if v == nil { // it is answered before admission control
-		v = f.viewerOf(r, r.URL.Path)
+	path, rules, err := f.admitHTTP(r, x, answer)
+	if rules.Viewer == nil { // it is answered before admission control
+		x.viewer = f.viewerOf(r, x, r.URL.Path)
 	}
-	rec := f.beginRecord(r, v, start)
+	rec := f.beginTracedRecord(r, x, start)
 	defer f.outcomes.Add(rec)
 	switch {
 	case err != nil:
 		keepAlivePolicy{f, clientConn(r)}.refuse(proxy.Refused(err), w.Header())
 		refuse(refusalWriter{w, rules, rec}, r, err)
 	case answer.Action != httprule.Serve:
-		f.respond(refusalWriter{w, rules, rec}, r, v, answer)
+		f.respond(refusalWriter{w, rules, rec}, r, x.viewer, answer)
 	case isReadPreflight(r) && rules.Rules.SetsCORS():
 		serveRulePreflight(refusalWriter{w, rules, rec}, r)
 	default:
@@ -126,7 +137,9 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 var errConnect = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "CONNECT is not supported"}
 
 // admitHTTP returns the canonical path of a request, and its rules. Those have the viewer if it has been checked.
-func (f *Front) admitHTTP(r *http.Request, answer httprule.Answer) (path string, rules httprule.Editor, err error) {
+func (f *Front) admitHTTP(
+	r *http.Request, x *exchange, answer httprule.Answer,
+) (path string, rules httprule.Editor, err error) {
 	if r.Method == http.MethodConnect {
 		return "", rules, errConnect
 	}
@@ -144,7 +157,8 @@ func (f *Front) admitHTTP(r *http.Request, answer httprule.Answer) (path string,
 	if !rules.Rules.Allows(r.Method) {
 		return path, rules, errReadOnly
 	}
-	rules.Viewer, err = f.checkHTTP(r, viewerPath)
+	err = f.checkHTTP(r, x, viewerPath)
+	rules.Viewer = x.viewer
 	rules.Viewer.Protected = rules.Viewer.Protected || answer.DependsOnReferer
 	f.prepareRedirect(r, &rules)
 	return path, rules, err
@@ -252,42 +266,56 @@ func netHTTPErrorStatus(b []byte) []byte {
 	return status
 }
 
-// checkHTTP identifies the viewer of r and checks it with admission control, unless the fast path already has.
-func (f *Front) checkHTTP(r *http.Request, path string) (*proxy.Viewer, error) {
-	if c, ok := r.Context().Value(connContextKey{}).(*fastPathConn); ok {
-		if v, err := c.takeCheckResult(r.RequestURI); v != nil {
-			return v, err
-		}
+// checkHTTP sets x.viewer and checks it with admission control, unless the fast path already has.
+func (f *Front) checkHTTP(r *http.Request, x *exchange, path string) error {
+	if x.isChecked {
+		return x.refusal
 	}
-	v := f.viewerOf(r, path)
+	v := f.viewerOf(r, x, path)
+	x.viewer = v
 	token := r.Header.Get(peerHeader)
 	delete(r.Header, peerHeader)
 	if r.Method == http.MethodGet { // edges send each other only GET
 		var err error
 		if v.Peer, err = f.isPeer(token, path); err != nil {
-			return v, err
+			return err
 		}
 	}
 	v.CanRedirect = f.canRedirect(v)
-	return v, f.cfg.Gate.Check(r.Context(), v)
+	return f.cfg.Gate.Check(r.Context(), v)
 }
 
-func (f *Front) viewerOf(r *http.Request, path string) *proxy.Viewer {
-	v := newHTTPViewer(f.requestAddr(r), r.Method, r.RequestURI, path, r.URL.RawQuery, func(name string) string {
-		return strings.Join(r.Header[name], "; ") // only Cookie may be repeated (RFC 9113 §8.2.3)
-	})
-	v.Host = r.Host
-	v.Otherwise = f.alternateAddr(remoteAddr(r), headerGetter(r))
-	v.Forwarded = f.forwardedURL(remoteAddr(r), headerGetter(r))
+// viewerOf is newViewer for a request that net/http has parsed.
+func (f *Front) viewerOf(r *http.Request, x *exchange, path string) *proxy.Viewer {
+	x.host, x.target = r.Host, r.RequestURI
+	x.viewerPath, x.query = path, r.URL.RawQuery
+	v := f.newViewer(x, r.Method)
 	if r.TLS != nil {
 		v.Secure, v.Certificate = true, clientCertName(r.TLS)
 	}
-	return &v
+	return v
+}
+
+// newViewer describes the viewer of an HTTP request, apart from its TLS connection.
+func (f *Front) newViewer(x *exchange, method string) *proxy.Viewer {
+	h := &x.header
+	v := &proxy.Viewer{
+		Addr: x.remote, Protocol: "http", Method: method, Host: x.host, Path: x.viewerPath, Target: x.target,
+		Query: x.query, Authorization: h.get(authorizationField), Cookie: h.get(cookieField),
+		UserAgent: h.get(userAgentField),
+	}
+	if f.cfg.Forwarded.contains(x.remote.Addr()) {
+		x.isFromProxy = true
+		f.applyForwarding(v, h)
+	}
+	return v
 }
 
 // requestAddr returns the client's address, taking trusted forwarding headers into account.
 func (f *Front) requestAddr(r *http.Request) netip.AddrPort {
-	return f.clientAddr(remoteAddr(r), headerGetter(r))
+	x := exchange{remote: remoteAddr(r)}
+	x.header.read(r.Header)
+	return f.newViewer(&x, r.Method).Addr
 }
 
 // remoteAddr returns the remote address of r's connection.
@@ -300,10 +328,6 @@ func remoteAddr(r *http.Request) netip.AddrPort {
 	}
 	remote, _ := netip.ParseAddrPort(r.RemoteAddr)
 	return netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port())
-}
-
-func headerGetter(r *http.Request) func(name string) string {
-	return func(name string) string { return strings.Join(r.Header[name], ",") }
 }
 
 // stripCredentials removes the credentials that admission control has consumed from r's headers. They are already gone
@@ -348,23 +372,6 @@ func withConn(ctx context.Context, nc net.Conn) context.Context {
 		c.setContext(ctx)
 	}
 	return ctx
-}
-
-// newHTTPViewer describes the viewer of an HTTP request.
-func newHTTPViewer(
-	remote netip.AddrPort, method, target, path, query string, header func(name string) string,
-) proxy.Viewer {
-	return proxy.Viewer{
-		Addr:          netip.AddrPortFrom(remote.Addr().Unmap(), remote.Port()),
-		Protocol:      "http",
-		Path:          path,
-		Method:        method,
-		Target:        target,
-		Query:         query,
-		Authorization: header("Authorization"),
-		Cookie:        header("Cookie"),
-		UserAgent:     header("User-Agent"),
-	}
 }
 
 // servePreflight responds to a CORS preflight request, which browsers always send without credentials (Fetch §4.8). It

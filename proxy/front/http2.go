@@ -1,6 +1,7 @@
 package front
 
 import (
+	"net"
 	"net/http"
 	"strconv"
 	"sync"
@@ -28,6 +29,8 @@ type http2Writer struct {
 	mu      sync.Mutex
 	timer   *time.Timer
 	writing bool
+	isDone  bool // the handler has returned, so the ResponseWriter is invalid
+	isEnded bool // by End
 }
 
 // Unwrap is for [http.ResponseController].
@@ -90,9 +93,32 @@ func (w *http2Writer) FlushError() error {
 
 // finish sets a deadline for what net/http flushes after the handler has returned.
 func (w *http2Writer) finish() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.isDone = true
 	if w.unflushed && !w.hasDeadline.Load() {
 		_ = w.SetWriteDeadline(time.Now().Add(w.timeout))
 	}
+}
+
+// End implements [proxy.Stopper] for a hit. It resets the stream, which also cancels the request's context.
+func (w *http2Writer) End() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if !w.isDone {
+		w.isEnded = true
+		_ = w.SetWriteDeadline(time.Unix(1, 0)) // the write reports it
+	}
+}
+
+// causeOf returns net.ErrClosed after End, whose write errors would look like timeouts, and otherwise err.
+func (w *http2Writer) causeOf(err error) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.isEnded {
+		return net.ErrClosed
+	}
+	return err
 }
 
 func (w *http2Writer) startTimer() {

@@ -41,6 +41,7 @@ func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
 	state := secure.ConnectionState()
 	if p := state.NegotiatedProtocol; err == nil && (p == "" || p == "http/1.1") {
 		c.certName = clientCertName(&state)
+		c.records.isHTTP1 = true
 		fast := f.newFastPathConn(c, secure)
 		fast.wire, fast.tlsState = batchingTLSConn{secure, c.records}, &state
 		l.conn = secureFastPathConn{fast, secure}

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -21,20 +22,20 @@ var errConnNotReusable = errors.New("the response ends the connection")
 // serveInline passes a request that is not a hit to the handler, on the goroutine that has parsed it. net/http's
 // server would parse it again, start a goroutine to watch the connection, and copy the response header: a fifth of the
 // CPU of a small proxied response.
-func (c *fastPathConn) serveInline(r *fastPathRequest, u *url.URL) error {
+func (c *fastPathConn) serveInline(x *exchange, u *url.URL) error {
 	req := &http.Request{
-		Method: r.method(), URL: u, RequestURI: r.target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Host: r.host, Header: r.header(), Body: http.NoBody, RemoteAddr: c.remoteAddr, TLS: c.tlsState,
+		Method: x.method(), URL: u, RequestURI: x.target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
+		Host: x.host, Header: x.allFields(), Body: http.NoBody, RemoteAddr: c.remoteAddr, TLS: c.tlsState,
 	}
 	if !c.stallDeadline.IsZero() {
 		c.stallDeadline = time.Time{}
 		c.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write reports it
 	}
-	w := newInlineWriter(c, r.head)
+	w := newInlineWriter(c, x.head)
 	c.watcher.begin()
 	defer c.watcher.end() // also if the handler panics
 	defer w.release()
-	c.f.serveHTTP(w, req.WithContext(c.requestCtx))
+	c.f.serveRequest(w, req.WithContext(c.requestCtx), x)
 	err := w.finish()
 	if !c.hijacked {
 		c.SetWriteDeadline(time.Time{}) //nolint:errcheck // the next write reports it
@@ -43,10 +44,10 @@ func (c *fastPathConn) serveInline(r *fastPathRequest, u *url.URL) error {
 	return err
 }
 
-// header returns the header of the request, as net/http would.
-func (r *fastPathRequest) header() http.Header {
-	h := http.Header{}
-	forward.ParseFields(h, r.fields) // parseFastRequest is stricter
+// allFields returns the header of the request, as net/http would.
+func (r *fastPathRequest) allFields() http.Header {
+	h := make(http.Header, strings.Count(r.fields, "\n"))
+	forward.ParseFields(h, r.fields) // parse is stricter
 	delete(h, "Host")
 	return h
 }

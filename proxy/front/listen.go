@@ -41,6 +41,7 @@ type listener struct {
 	handshakeFailures atomic.Uint64
 	badProxyHeaders   atomic.Uint64
 	in, out           atomic.Uint64 // bytes on the wire, including TLS overhead
+	hits              atomic.Uint64 // responses on the fast path
 }
 
 type listenerStatus struct {
@@ -82,6 +83,10 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 	counter("weir_front_refused_total", "Connections refused by admission control.", &l.refused)
 	counter("weir_front_received_bytes_total", "Bytes received from viewers.", &l.in)
 	counter("weir_front_sent_bytes_total", "Bytes sent to viewers.", &l.out)
+	if protocol == "http" || protocol == "https" {
+		counter("weir_front_fast_path_responses_total", "Responses that a mode had ready, such as cache hits in RAM.",
+			&l.hits)
+	}
 	if l.tls != nil {
 		counter("weir_front_handshake_failures_total", "Failed TLS handshakes.", &l.handshakeFailures)
 	}

@@ -33,7 +33,8 @@ func upstreamPath(raw, path string, v *proxy.Viewer) string {
 }
 
 func needsSlashGuard(v *proxy.Viewer, raw string) bool {
-	return v.Taken != nil && len(leadingSlashes.FindString(raw)) > 1
+	mayMatch := strings.HasPrefix(raw, "//") || strings.HasPrefix(raw, "/%") || strings.HasPrefix(raw, "%")
+	return v.Taken != nil && mayMatch && len(leadingSlashes.FindString(raw)) > 1
 }
 
 // leadingSlashes matches the slashes at the start of a path, including percent-encoded ones.

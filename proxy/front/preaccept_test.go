@@ -408,22 +408,19 @@ func FuzzForwarded(f *testing.F) {
 	d := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("10.0.0.0/8")}}}}
 	proxy := netip.MustParseAddrPort("10.0.0.1:5000")
 	f.Fuzz(func(t *testing.T, x1, x2, f1, f2 string) {
-		headers := map[string]string{"X-Forwarded-For": x1 + "," + x2, "Forwarded": f1 + "," + f2}
-		got := d.clientAddr(proxy, func(name string) string { return headers[name] })
+		headers := http.Header{"X-Forwarded-For": {x1, x2}, "Forwarded": {f1, f2}}
+		got := d.viewerAt(proxy, headers).Addr
 		if !got.IsValid() || got.Addr().Zone() != "" || got.Addr().Is4In6() {
 			t.Errorf("%q: %v", headers, got)
 		}
 		other := netip.MustParseAddrPort("192.0.2.7:5000")
-		if v := d.clientAddr(other, func(name string) string { return headers[name] }); v != other {
+		if v := d.viewerAt(other, headers).Addr; v != other {
 			t.Errorf("%q: trusted %v", headers, v)
 		}
 		// The proxy appends the last hop, so nothing that the client puts before it matters.
-		last := func(name string) string {
-			return headers[name] + map[string]string{
-				"X-Forwarded-For": ", 198.51.100.1", "Forwarded": ", for=198.51.100.1",
-			}[name]
-		}
-		if v := d.clientAddr(proxy, last).Addr().String(); v != "198.51.100.1" {
+		headers.Add("X-Forwarded-For", " 198.51.100.1")
+		headers.Add("Forwarded", " for=198.51.100.1")
+		if v := d.viewerAt(proxy, headers).Addr.Addr().String(); v != "198.51.100.1" {
 			t.Errorf("%q: %s, want the last hop", headers, v)
 		}
 	})

@@ -25,23 +25,25 @@ const (
 // maxForwardedValue is the longest host or prefix, in bytes, that a reverse proxy can report.
 const maxForwardedValue = 260
 
-// forwardedURL returns what a trusted proxy at remote reports about the client's URL. Of several hosts or prefixes the
-// last counts, because a proxy that appends keeps what the client has forged. Of several schemes the first counts: it
-// belongs to the proxy that terminated TLS, and a client gains nothing by forging it.
-func (f *Front) forwardedURL(remote netip.AddrPort, headers func(name string) string) proxy.ForwardedURL {
-	if !f.cfg.Forwarded.contains(remote.Addr()) {
-		return proxy.ForwardedURL{}
-	}
-	scheme, _, _ := strings.Cut(headers(xForwardedProto), ",")
-	host := lastElement(headers(xForwardedHost))
-	if f.addrHeader(remote, headers) == forwarded {
-		first, _, _ := strings.Cut(headers(forwarded), ",")
+// forwardedURL returns what a trusted proxy reports about the client's URL; addrField is the result of addrHeader. Of
+// several hosts or prefixes the last counts, because a proxy that appends keeps what the client has forged. Of several
+// schemes the first counts: it belongs to the proxy that terminated TLS, and a client gains nothing by forging it.
+func forwardedURL(h *requestHeader, addrField knownHeader) (u proxy.ForwardedURL) {
+	scheme, _, _ := strings.Cut(h.get(forwardedProtoField), ",")
+	host := lastElement(h.get(forwardedHostField))
+	if addrField == forwardedField {
+		first, _, _ := strings.Cut(h.get(forwardedField), ",")
 		scheme = cmp.Or(forwardedParameter(first, "proto"), scheme)
-		host = cmp.Or(forwardedParameter(lastElement(headers(forwarded)), "host"), host)
+		host = cmp.Or(forwardedParameter(lastElement(h.get(forwardedField)), "host"), host)
 	}
-	return proxy.ForwardedURL{
-		Scheme: validScheme(scheme), Host: validHost(host), Prefix: validPrefix(lastElement(headers(xForwardedPrefix))),
+	u.Scheme = validScheme(scheme)
+	if host != "" {
+		u.Host = validHost(host)
 	}
+	if h.has(forwardedPrefixField) {
+		u.Prefix = validPrefix(lastElement(h.get(forwardedPrefixField)))
+	}
+	return u
 }
 
 func lastElement(list string) string {

@@ -12,11 +12,18 @@ import (
 	"weir/proxy"
 )
 
+// viewerAt returns the viewer of a request with the header h.
+func (f *Front) viewerAt(remote netip.AddrPort, h http.Header) *proxy.Viewer {
+	x := exchange{remote: remote}
+	x.header.read(h)
+	return f.newViewer(&x, http.MethodGet)
+}
+
 // publicURL returns the public URL of "/a b" for a request from remote to an edge that trusts 10.0.0.5.
 func publicURL(remote string, h http.Header) *url.URL {
 	f := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("10.0.0.5/32")}}}}
 	r := &http.Request{Host: "edge", Header: h}
-	v := &proxy.Viewer{Forwarded: f.forwardedURL(netip.MustParseAddrPort(remote+":1"), headerGetter(r))}
+	v := f.viewerAt(netip.MustParseAddrPort(remote+":1"), h)
 	return proxy.PublicURL(r.WithContext(proxy.WithViewer(r.Context(), v)), "/a b")
 }
 

@@ -3,9 +3,7 @@ package front
 import (
 	"errors"
 	"net/http"
-	"net/netip"
 	"os"
-	"sync"
 	"time"
 
 	"weir/proxy"
@@ -13,57 +11,41 @@ import (
 	"weir/proxy/outcome"
 )
 
-// newRecord starts the record of an HTTP request that v has sent through remote, the other end of the connection.
-func (f *Front) newRecord(v *proxy.Viewer, remote netip.Addr, header func(name string) string) outcome.Record {
-	rec := outcome.Record{
-		Viewer: v, Method: v.Method, Referer: header("Referer"),
-		CMCDSession: header(outcome.CMCDSessionHeader), CMCDStatus: header(outcome.CMCDStatusHeader),
-	}
-	if v.Peer || f.cfg.Forwarded.contains(remote) {
-		rec.ID = outcome.NewID(header(outcome.IDHeader))
+// beginRecord starts the empty record rec for the request of x.viewer.
+func (f *Front) beginRecord(rec *outcome.Record, x *exchange, start time.Time) {
+	h, v := &x.header, x.viewer
+	rec.Start = start
+	rec.Viewer, rec.Method = v, v.Method
+	rec.Referer = h.get(refererField)
+	rec.CMCDSession, rec.CMCDStatus = h.get(cmcdSessionField), h.get(cmcdStatusField)
+	if v.Peer || x.isFromProxy {
+		rec.ID = outcome.NewID(h.get(requestIDField))
 	} else {
 		rec.ID = outcome.NewID("")
+	}
+}
+
+// beginTracedRecord starts the record of a request that is no hit.
+func (f *Front) beginTracedRecord(r *http.Request, x *exchange, start time.Time) *outcome.Record {
+	rec := &outcome.Record{Protocol: r.Proto}
+	f.beginRecord(rec, x, start)
+	if f.outcomes != nil {
+		rec.Trace = outcome.NewTrace(rec.ID, r.Header)
+	}
+	if !x.viewer.Peer && !cachecontrol.IsFromLowerTier(r.Header) { // these have admitted their viewers themselves
+		f.noteUntrustedProxy(x)
 	}
 	return rec
 }
 
 // noteUntrustedProxy reports a request that names a client, but does not come from a trusted proxy.
-func (f *Front) noteUntrustedProxy(remote netip.AddrPort, header func(name string) string) {
-	namesClient := header(xForwardedFor) != "" || header(forwarded) != ""
-	if namesClient && !f.cfg.Forwarded.contains(remote.Addr()) {
-		client := f.addrFromHeader(f.addrHeader(remote, header), remote, header)
-		f.outcomes.NoteUntrustedProxy(remote.Addr(), client.Addr())
+func (f *Front) noteUntrustedProxy(x *exchange) {
+	h := &x.header
+	namesClient := h.get(forwardedForField) != "" || h.get(forwardedField) != ""
+	if namesClient && !x.isFromProxy {
+		client := f.addrFromHeader(f.addrHeader(x.remote, h), x.remote, h)
+		f.outcomes.NoteUntrustedProxy(x.remote.Addr(), client.Addr())
 	}
-}
-
-// beginRecord starts the record of a request that is no fast-path hit.
-func (f *Front) beginRecord(r *http.Request, v *proxy.Viewer, start time.Time) *outcome.Record {
-	remote := remoteAddr(r)
-	rec := f.newRecord(v, remote.Addr(), headerGetter(r))
-	rec.Start, rec.Protocol = start, r.Proto
-	if f.outcomes != nil {
-		rec.Trace = outcome.NewTrace(rec.ID, r.Header)
-	}
-	if !v.Peer && !cachecontrol.IsFromLowerTier(r.Header) { // these have admitted their viewers themselves
-		f.noteUntrustedProxy(remote, headerGetter(r))
-	}
-	return &rec
-}
-
-// hitRecords holds the records of fast-path responses, since new memory is not in the CPU's caches.
-var hitRecords = sync.Pool{New: func() any { return new(outcome.Record) }}
-
-func (c *fastPathConn) beginRecord(r *fastPathRequest, v *proxy.Viewer, start time.Time) *outcome.Record {
-	rec := hitRecords.Get().(*outcome.Record)
-	*rec = c.f.newRecord(v, c.addr.Addr(), r.get)
-	rec.Start, rec.Protocol = start, "HTTP/1.1"
-	c.f.noteUntrustedProxy(c.addr, r.get)
-	return rec
-}
-
-func (c *fastPathConn) endRecord(rec *outcome.Record) {
-	c.f.outcomes.Add(rec)
-	hitRecords.Put(rec)
 }
 
 // reasonOfWriteError returns why a response has ended early on the client's side.

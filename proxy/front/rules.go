@@ -52,7 +52,7 @@ func (w refusalWriter) Write(b []byte) (int, error) {
 var errReadOnly = &proxy.Refusal{Reason: proxy.ReadOnly, Detail: "this path is read-only"}
 
 // answerOf returns how the rules answer a request. They do not answer a peer, which has applied them to its viewer.
-func (f *Front) answerOf(r *http.Request) httprule.Answer {
+func (f *Front) answerOf(r *http.Request, x *exchange) httprule.Answer {
 	set := f.rules.Load()
 	if !set.CanAnswer() {
 		return httprule.Answer{}
@@ -64,27 +64,27 @@ func (f *Front) answerOf(r *http.Request) httprule.Answer {
 	if isPeer, _ := f.isPeer(r.Header.Get(peerHeader), viewerPath); isPeer && r.Method == http.MethodGet {
 		return httprule.Answer{}
 	}
-	q := f.ruleRequest(f.viewerOf(r, viewerPath), http1Conn(r), r.Header.Get)
+	q := f.ruleRequest(f.viewerOf(r, x, viewerPath), x.conn, cmp.Or(r.Header.Get("Referer"), r.Header.Get("Origin")))
 	q.Path, q.Escaped = path, proxy.OriginalPath(r.URL)
 	q.IsSecure = q.IsSecure || forward.IsIcecastSource(r) // these encoders follow no redirect
 	return set.Answer(&q)
 }
 
-// answerOf is Front.answerOf for the fast path, which takes no requests of peers or encoders.
-func (c *fastPathConn) answerOf(set *httprule.Set, r *fastPathRequest, v *proxy.Viewer) httprule.Answer {
+// answerOfHit is answerOf for the fast path, which takes no requests of peers or encoders.
+func (f *Front) answerOfHit(set *httprule.Set, x *exchange) httprule.Answer {
 	if !set.CanAnswer() {
 		return httprule.Answer{}
 	}
-	q := c.f.ruleRequest(v, c.conn, r.get)
-	q.Path = r.path
-	q.Escaped, _, _ = strings.Cut(r.target, "?")
+	q := f.ruleRequest(x.viewer, x.conn, cmp.Or(x.header.get(refererField), x.header.get(originField)))
+	q.Path = x.path
+	q.Escaped, _, _ = strings.Cut(x.target, "?")
 	return set.Answer(&q)
 }
 
 // ruleRequest describes the request of an unchecked viewer, without its path. c is nil for HTTP/2.
-func (f *Front) ruleRequest(v *proxy.Viewer, c *conn, header func(name string) string) httprule.Request {
+func (f *Front) ruleRequest(v *proxy.Viewer, c *conn, referer string) httprule.Request {
 	return httprule.Request{
-		Query: v.Query, Host: cmp.Or(v.Forwarded.Host, v.Host), Referer: cmp.Or(header("Referer"), header("Origin")),
+		Query: v.Query, Host: cmp.Or(v.Forwarded.Host, v.Host), Referer: referer,
 		IsSecure: v.IsHTTPS() || c != nil && c.hadTLS, Resolver: f.cfg.Resolver,
 	}
 }

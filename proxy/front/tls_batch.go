@@ -9,12 +9,12 @@ import (
 )
 
 const (
-	// batchSize is the number of bytes at which a batch of TLS records is sent.
-	batchSize = 64 << 10
+	// batchSize is the size of a full batch of TLS records: 45 Ethernet segments, the most that the kernel passes on as
+	// one packet with TCP segmentation offload. Four whole records would take a second packet for their last bytes.
+	batchSize = 45 * 1448
 	// smallBatchSize holds a playlist or a header. Thousands of viewers can be in the middle of one at a time.
 	smallBatchSize = 6 << 10
-	// The size of the largest TLS record, and of its plaintext (RFC 5246 §6.2).
-	maxRecordSize    = 5 + maxRecordPayload + 2<<10
+	// maxRecordPayload is the size of the largest plaintext of a TLS record (RFC 5246 §6.2).
 	maxRecordPayload = 16 << 10
 	// batchDelay is how long records wait for announced bytes, which HTTP/2 flow control may hold back.
 	batchDelay = 2 * time.Millisecond
@@ -24,7 +24,7 @@ const (
 )
 
 var (
-	batchPool      = sync.Pool{New: func() any { return new([batchSize + maxRecordSize]byte) }}
+	batchPool      = sync.Pool{New: func() any { return new([batchSize]byte) }}
 	smallBatchPool = sync.Pool{New: func() any { return new([smallBatchSize]byte) }}
 	recordPool     = sync.Pool{New: func() any { return new([maxRecordPayload]byte) }}
 )
@@ -34,6 +34,7 @@ var (
 // holds a buffer only during a batch.
 type recordBatcher struct {
 	*conn
+	isHTTP1  bool         // announced bytes always follow at once, so a batch needs no timer; set before the first expect
 	expected atomic.Int64 // bytes announced by expect, and not written yet
 
 	turn  chan struct{} // capacity 1; orders the writes and guards the fields below, but Close does not wait for it
@@ -65,18 +66,23 @@ func (b *recordBatcher) Write(p []byte) (int, error) {
 		b.expected.Store(0)
 		b.late = 0
 	}
-	switch {
-	case b.err != nil:
+	if b.err != nil {
 		return 0, b.err
-	case b.batch == nil && isLast:
-		return b.conn.Write(p)
-	case b.batch == nil:
-		b.begin()
 	}
-	b.append(p)
-	if isLast || len(b.batch) >= batchSize {
-		if err := b.flush(); err != nil {
-			return 0, err
+	if b.batch == nil && isLast {
+		return b.conn.Write(p)
+	}
+	for rest := p; len(rest) > 0; {
+		if b.batch == nil {
+			b.begin()
+		}
+		n := min(len(rest), batchSize-len(b.batch))
+		b.append(rest[:n])
+		rest = rest[n:]
+		if isLast || len(b.batch) == batchSize {
+			if err := b.flush(); err != nil {
+				return 0, err
+			}
 		}
 	}
 	return len(p), nil
@@ -85,6 +91,9 @@ func (b *recordBatcher) Write(p []byte) (int, error) {
 // begin starts a batch. The caller has the turn.
 func (b *recordBatcher) begin() {
 	b.batch = smallBatchPool.Get().(*[smallBatchSize]byte)[:0]
+	if b.isHTTP1 {
+		return
+	}
 	if b.timer == nil {
 		b.timer = time.AfterFunc(batchDelay, b.flushLate)
 	} else {
@@ -109,17 +118,19 @@ func (b *recordBatcher) flush() error {
 	if b.batch == nil {
 		return b.err
 	}
-	b.timer.Stop()
+	if b.timer != nil {
+		b.timer.Stop()
+	}
 	_, b.err = b.conn.Write(b.batch)
 	recycleBatch(b.batch)
 	b.batch = nil
 	return b.err
 }
 
-// append adds a record to the batch. The caller has the turn.
+// append adds bytes that fit into a full batch. The caller has the turn.
 func (b *recordBatcher) append(p []byte) {
 	if small := b.batch; len(small)+len(p) > cap(small) {
-		b.batch = append(batchPool.Get().(*[batchSize + maxRecordSize]byte)[:0], small...)
+		b.batch = append(batchPool.Get().(*[batchSize]byte)[:0], small...)
 		recycleBatch(small)
 	}
 	b.batch = append(b.batch, p...)
@@ -130,6 +141,6 @@ func recycleBatch(batch []byte) {
 	if cap(batch) == smallBatchSize {
 		smallBatchPool.Put((*[smallBatchSize]byte)(batch[:smallBatchSize]))
 	} else {
-		batchPool.Put((*[batchSize + maxRecordSize]byte)(batch[:batchSize+maxRecordSize]))
+		batchPool.Put((*[batchSize]byte)(batch[:batchSize]))
 	}
 }

@@ -1,0 +1,139 @@
+package front
+
+import (
+	"cmp"
+	"context"
+	"net"
+	"net/netip"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/httprule"
+	"weir/proxy/outcome"
+	"weir/proxy/roster"
+)
+
+// An exchange holds what the front knows about one HTTP request. It is pooled, because new memory is not in the CPU's
+// caches, and because a hit then fits into the 8 KiB of stack that an idle connection keeps.
+type exchange struct {
+	fastPathRequest // the header always; the rest only for a request that may be a hit
+	remote          netip.AddrPort
+	conn            *conn // nil for HTTP/2
+
+	isFromProxy bool          // remote is a trusted proxy; set with viewer
+	viewer      *proxy.Viewer // nil until it is needed
+	isChecked   bool          // admission control has checked viewer
+	refusal     error         // the result of that check
+
+	// These are for a hit.
+	request      proxy.FastRequest
+	rules        httprule.Chain
+	policy       cachePolicy
+	record       outcome.Record
+	vec          net.Buffers // the unwritten part of the response
+	usualBuffers [4][]byte   // of vec
+}
+
+var exchanges = sync.Pool{New: func() any { return new(exchange) }}
+
+func newExchange(remote netip.AddrPort, c *conn) *exchange {
+	x := exchanges.Get().(*exchange)
+	x.remote, x.conn = remote, c
+	return x
+}
+
+func (x *exchange) release() {
+	rules := x.rules[:0]
+	*x = exchange{}
+	x.rules = rules
+	exchanges.Put(x)
+}
+
+// findHit applies the rules and admission control to x.viewer. It returns the handler's response, or nil if the
+// request needs ServeHTTP. served can abort the response. After a hit, the caller calls beginHit and endHit.
+func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) *proxy.FastResponse {
+	start, set, v := time.Now(), f.rules.Load(), x.viewer
+	v.CanRedirect = f.canRedirect(v)
+	answer := f.answerOfHit(set, x)
+	if answer.Action != httprule.Serve {
+		return nil
+	}
+	x.isChecked = true
+	x.refusal = f.cfg.Gate.Check(ctx, v)
+	if x.refusal != nil || x.header.class > extendedRequest {
+		return nil
+	}
+	x.rules = set.AppendMatches(x.rules, x.path)
+	x.policy.isProtected = v.Protected || answer.DependsOnReferer
+	x.policy.rules = httprule.Editor{Rules: x.rules, Site: x.header.get(originField), Viewer: v}
+	x.request.Served = served
+	h := x.offerTo(f.fastHandler)
+	if h != nil {
+		f.beginRecord(&x.record, x, start)
+		f.noteUntrustedProxy(x)
+		x.record.Status = outcome.StatusClosed
+	}
+	return h
+}
+
+// offerTo returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
+func (x *exchange) offerTo(handler proxy.FastHandler) *proxy.FastResponse {
+	v := x.viewer
+	if needsSlashGuard(v, v.Target) { // upstreamPath changes the path
+		return nil
+	}
+	if x.header.get(originField) == httprule.OpaqueSite && roster.IsRedirected(v) { // see prepareRedirect
+		return nil
+	}
+	x.describe(&x.request, v)
+	if len(x.rules) > 0 {
+		dropHeaders(x.rules, &x.request)
+	}
+	h := x.request.OfferTo(handler)
+	if h != nil && h.Wait == nil && needsPublicWriter(v) && hasPathHeader(h.Header) {
+		h.Done(0)
+		return nil
+	}
+	return h
+}
+
+// dropHeaders is [httprule.Chain.DropHeaders] for the headers that select the form of a hit.
+func dropHeaders(rules httprule.Chain, r *proxy.FastRequest) {
+	drop := func(name string, value *string) {
+		if rules.Drops(name) {
+			*value = ""
+		}
+	}
+	drop("Accept-Encoding", &r.AcceptEncoding)
+	drop("Cache-Control", &r.CacheControl)
+	drop("If-Modified-Since", &r.IfModifiedSince)
+	drop("If-None-Match", &r.IfNoneMatch)
+	drop("Origin", &r.Origin)
+}
+
+// beginHit waits for the response if it is not ready, and completes its header. It fails if ctx ends the wait.
+func (f *Front) beginHit(ctx context.Context, x *exchange, h *proxy.FastResponse) error {
+	if h.Wait != nil {
+		h.Wait(ctx)
+		if err := ctx.Err(); err != nil { // the response may be that of a wait that was cut short
+			return err
+		}
+	}
+	x.record.SetFastResponse(h)
+	if f.outcomes != nil {
+		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], outcome.IDHeader+": "...)
+		h.Header = append(x.record.ID.AppendTo(h.Header), "\r\n\r\n"...)
+	}
+	h.Header = x.policy.applyEncoded(h.Header)
+	return nil
+}
+
+// endHit releases a response of which x.record.Bytes have been sent, and ends its record.
+func (f *Front) endHit(x *exchange, h *proxy.FastResponse, writeErr error) {
+	h.Done(x.record.Bytes)
+	if writeErr != nil {
+		x.record.Reason = cmp.Or(x.record.Reason, reasonOfWriteError(writeErr))
+	}
+	f.outcomes.Add(&x.record)
+}

@@ -1,0 +1,128 @@
+package front
+
+import (
+	"errors"
+	"io"
+	"net/http"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+// An editingHitter is an extendedEchoHandler whose hits a test changes.
+type editingHitter struct {
+	echoHandler
+	edit func(*proxy.FastRequest, *proxy.FastResponse)
+}
+
+func (e *editingHitter) ExtendedHandler() proxy.FastHandler { return e }
+
+func (e *editingHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	h := e.echoHandler.Hit(p)
+	e.edit(p, h)
+	return h
+}
+
+// startHTTP2 runs a front in a synctest bubble, and returns a client with a stream window of 64 KiB and no timeout.
+func startHTTP2(t *testing.T, h proxy.Handler) (*testFront, *http.Client) {
+	enableTLS, clientTLS := tlsFixture(t)
+	d := startFrontOnPipes(t, fakeHandler{}, enableTLS, withHandler(h))
+	client := d.http2Client(t, clientTLS)
+	client.Timeout = 0
+	client.Transport.(*http.Transport).HTTP2 = &http.HTTP2Config{MaxReceiveBufferPerStream: 64 << 10}
+	return d, client
+}
+
+// Only a handler that accepts extended requests gets those of HTTP/2, and the response is that of ServeHTTP.
+func TestHTTP2Hits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		extended, released := &extendedEchoHandler{echoHandler{size: 3 * maxHitWrite}}, &echoHandler{size: 3 * maxHitWrite}
+		_, withHits := startHTTP2(t, extended)
+		_, without := startHTTP2(t, released)
+		f := func(wantHits int64, method, target string, header http.Header) {
+			t.Helper()
+			extended.hits.Store(0)
+			var bodies [2]string
+			for i, client := range []*http.Client{withHits, without} {
+				req, _ := http.NewRequest(method, "https://edge"+target, nil)
+				req.Header = header
+				res, err := client.Do(req)
+				proxytest.Must(t, err)
+				body, err := io.ReadAll(res.Body)
+				proxytest.Must(t, err)
+				bodies[i] = res.Status + res.Header.Get("Content-Length") + string(body)
+			}
+			if bodies[0] != bodies[1] || extended.hits.Load() != wantHits || released.hits.Load() != 0 {
+				t.Errorf("%s %s %v: %d hits, want %d\nfast: %.600q\nslow: %.600q",
+					method, target, header, extended.hits.Load(), wantHits, bodies[0], bodies[1])
+			}
+		}
+		f(1, "GET", "/a?b=c", http.Header{"Cookie": {"a=b; c=d"}})
+		f(1, "HEAD", "/a//b/", http.Header{"If-None-Match": {"*"}})
+		f(0, "GET", "/miss", http.Header{})
+		f(0, "GET", "/a", http.Header{"If-Match": {"*"}})
+		f(0, "GET", "/a", http.Header{"Range": {"bytes=0-", "bytes=1-"}})
+		f(0, "GET", "/a", http.Header{"Via": {"1.1 weir-abc"}})
+		f(0, "POST", "/a", http.Header{})
+		f(0, "GET", readyPath, http.Header{})
+	})
+}
+
+// A client that stops reading a hit loses its stream after the handler's timeout, and so does one that is kicked.
+func TestHTTP2HitIsAborted(t *testing.T) {
+	f := func(what string, want time.Duration, edit func(*proxy.FastRequest, *proxy.FastResponse)) {
+		synctest.Test(t, func(t *testing.T) {
+			done := make(chan int64, 1)
+			e := &editingHitter{echoHandler{size: 1 << 20}, func(p *proxy.FastRequest, h *proxy.FastResponse) {
+				h.Done = func(n int64) { done <- n }
+				edit(p, h)
+			}}
+			_, client := startHTTP2(t, e)
+			start := time.Now()
+			res, err := client.Get("https://edge/a")
+			proxytest.Must(t, err)
+			sent := <-done
+			took := time.Since(start).Round(time.Second)
+			if _, err := io.ReadAll(res.Body); err == nil || took != want || sent >= int64(e.size) {
+				t.Errorf("%s: %d bytes and the error %v after %v, want %v", what, sent, err, took, want)
+			}
+		})
+	}
+	f("timeout", 7*time.Second, func(_ *proxy.FastRequest, h *proxy.FastResponse) { h.WriteTimeout = 7 * time.Second })
+	f("kick", 3*time.Second, func(p *proxy.FastRequest, _ *proxy.FastResponse) {
+		time.AfterFunc(3*time.Second, p.Served.End)
+	})
+}
+
+// A drain waits for a pending hit, but not beyond its timeout.
+func TestDrainWaitsForHTTP2Hit(t *testing.T) {
+	f := func(delay time.Duration, wantComplete bool) {
+		synctest.Test(t, func(t *testing.T) {
+			e := &extendedDelayedHitter{delayedHitter{delay: delay}}
+			d, client := startHTTP2(t, e)
+			d.SetDrainTimeout(10 * time.Second)
+			time.AfterFunc(time.Second, d.stop)
+			res, err := client.Get("https://edge/a")
+			if err == nil {
+				body, _ := io.ReadAll(res.Body)
+				if !strings.Contains(string(body), "/a") {
+					err = errors.New("no body")
+				}
+			}
+			<-d.done
+			if (err == nil) != wantComplete || e.waited != min(delay, 10*time.Second) {
+				t.Errorf("ready after %v: waited %v, error %v", delay, e.waited, err)
+			}
+		})
+	}
+	f(3*time.Second, true)
+	f(time.Hour, false)
+}
+
+type extendedDelayedHitter struct{ delayedHitter }
+
+func (e *extendedDelayedHitter) ExtendedHandler() proxy.FastHandler { return e }
