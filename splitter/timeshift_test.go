@@ -18,6 +18,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/media"
 )
@@ -407,6 +408,25 @@ func TestTimeOfUnrecordedStream(t *testing.T) {
 		e.fetch("index.m3u8")
 		if status, body := e.fetch("index.m3u8?utc=1"); status != 404 || !strings.Contains(body, "omit utc") {
 			t.Errorf("a ladder ignores the query, and should refuse it: %d %s", status, body)
+		}
+	})
+}
+
+// Recordings take the fast path, unless a cookie decides whether shared caches may store them.
+func TestRecordingsUnderCookieRuleNeedTheHandler(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newTimeshiftCluster(t).add("a")
+		time.Sleep(10 * time.Second)
+		path := "/cam/" + pastFile.FindString(e.pastPlaylist("rewind.m3u8"))
+		for rule, want := range map[string]bool{"/cam#credential=token": true, "/cam#credential=cookie:id": false} {
+			e.setRule(t, rule)
+			h := e.Hit(&proxy.FastRequest{Path: path, Viewer: &proxy.Viewer{Path: path, Cookie: "id=good"}})
+			if h != nil {
+				h.Done(0)
+			}
+			if (h != nil) != want {
+				t.Errorf("%s under %s: on the fast path is %v", path, rule, h != nil)
+			}
 		}
 	})
 }

@@ -22,10 +22,7 @@ import (
 // serveFast serves a known player's playlists and segments without net/http. The response may block until a part is
 // ready. It returns nil for anything that needs the regular handler.
 func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastResponse {
-	if p.Viewer.Peer || p.Viewer.Recorded || p.Viewer.StreamCheck != nil {
-		return nil
-	}
-	if rule := s.Feeds.CredentialRule(route.Stream); rule != nil && len(rule.Headers)+len(rule.Cookies) > 0 {
+	if p.Viewer.Recorded || s.needsHandler(p.Viewer, route) {
 		return nil
 	}
 	n := s.Router.FeedKey(p.Viewer, route)
@@ -56,6 +53,15 @@ func (s *server) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastR
 	uriQuery := s.playerQuery(p.Viewer, f.StreamKey, route.Suffix)
 	r.fastRequest = fastRequest{s, out, x, ticket, route.Suffix, p.Query, p.AcceptEncoding, uriQuery, p.Head}
 	return &r.FastResponse
+}
+
+// needsHandler reports whether the response to v may depend on more than a proxy.FastRequest has.
+func (c *Config) needsHandler(v *proxy.Viewer, route proxy.Route) bool {
+	if v.Peer || v.StreamCheck != nil {
+		return true
+	}
+	rule := c.Feeds.CredentialRule(route.Stream)
+	return rule != nil && len(rule.Headers)+len(rule.Cookies) > 0
 }
 
 // A fastResponse is the response to a fastRequest. It is pooled with its header, since new memory is not in the CPU's

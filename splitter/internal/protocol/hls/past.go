@@ -95,7 +95,7 @@ func (s *pastServer) serve(w http.ResponseWriter, r *http.Request) bool {
 
 // serveFast is serve without net/http.
 func (s *pastServer) serveFast(p *proxy.FastRequest, route proxy.Route) *proxy.FastResponse {
-	if p.Viewer.Peer || p.Viewer.StreamCheck != nil {
+	if s.needsHandler(p.Viewer, route) {
 		return nil
 	}
 	ticket, err := proxy.AdmitFast(s.Gate, p, true)
