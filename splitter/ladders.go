@@ -107,6 +107,9 @@ func (s *Splitter) Ladders() []string { return s.env.Feeds.Ladders(s.listing.Pat
 // ResolveLadder implements proxy.LadderResolver.
 func (s *Splitter) ResolveLadder(path string) *proxy.LadderGroup {
 	feeds := s.env.Feeds
+	if !feeds.HasLadders() {
+		return nil
+	}
 	if members := feeds.Members(path); members != nil {
 		return &proxy.LadderGroup{Ladders: []string{path}, Members: members}
 	}

@@ -198,12 +198,18 @@ func (r *Registry) SetLadderRules(rules LadderRules) {
 
 // Members is LadderRules.Members. A source or a channel at path wins over a ladder.
 func (r *Registry) Members(path string) []string {
+	if !r.HasLadders() {
+		return nil
+	}
 	members := r.ladders.Load().Members(path)
 	if members == nil || r.origins.Source(path) || r.isChannel(path) {
 		return nil
 	}
 	return members
 }
+
+// HasLadders reports whether any path can be a ladder or a member of one.
+func (r *Registry) HasLadders() bool { return len(r.ladders.Load().Ladders) > 0 }
 
 // WithMembers returns path, followed by its members if it is a ladder.
 func (r *Registry) WithMembers(path string) []string {

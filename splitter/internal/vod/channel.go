@@ -33,8 +33,11 @@ const channelDir = "near"
 func splitChannelPath(at string) (assetPath string, number int, ok bool) {
 	dir, name := path.Split(at)
 	assetPath, ok = strings.CutSuffix(dir, "/"+channelDir+"/")
+	if !ok {
+		return "", 0, false
+	}
 	number, err := strconv.Atoi(name)
-	return assetPath, number, ok && err == nil && number >= 0 && strconv.Itoa(number) == name
+	return assetPath, number, err == nil && number >= 0 && strconv.Itoa(number) == name
 }
 
 // Channel returns the upstream of the near-VOD or linear channel at a path, or nil if the path names none. The first

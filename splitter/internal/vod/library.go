@@ -169,6 +169,9 @@ type catalogEntry struct {
 // find splits a request path into an asset's directory and a file name. It returns the asset's catalog entry and that
 // name, or nil if the path belongs to no asset.
 func (l *Library) find(at string) (*catalogEntry, string) {
+	if len(l.mounts) == 0 {
+		return nil, ""
+	}
 	dir, name := path.Split(at)
 	if dir = strings.TrimSuffix(dir, "/"); !isAssetName(name) || dir == "" {
 		return nil, ""

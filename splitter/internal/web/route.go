@@ -96,6 +96,29 @@ func (r *Route) hasPrefixOf(suffix string) bool {
 func (s *Router) Handle(routes ...Route) {
 	for _, r := range routes {
 		s.routes = append(s.routes, &r)
+		s.index.add(&r)
+	}
+}
+
+// A routeIndex lists the routes that a path may match, in their order. Every HTTP request is resolved, and most are for
+// an origin's files.
+type routeIndex struct {
+	resolving, prefixed []*Route
+	byLastByte          [256][]*Route // those with a Prefix, and those whose Suffix ends in the byte
+}
+
+func (x *routeIndex) add(r *Route) {
+	switch {
+	case r.Resolve != nil:
+		x.resolving = append(x.resolving, r)
+	case r.Prefix != "":
+		x.prefixed = append(x.prefixed, r)
+		for b := range x.byLastByte {
+			x.byLastByte[b] = append(x.byLastByte[b], r)
+		}
+	default:
+		b := r.Suffix[len(r.Suffix)-1]
+		x.byLastByte[b] = append(x.byLastByte[b], r)
 	}
 }
 
@@ -112,10 +135,7 @@ func (s *Router) Resolve(method, path string) proxy.Route {
 	if s.isChannelList(path) {
 		return proxy.Route{Kind: proxy.RouteChannelList}
 	}
-	for _, r := range s.routes {
-		if r.Resolve == nil {
-			continue
-		}
+	for _, r := range s.index.resolving {
 		if stream := r.Resolve(path); stream != "" {
 			return proxy.Route{Kind: r.Kind, Stream: stream, Exists: true}
 		}
@@ -145,7 +165,7 @@ func isRead(method string) bool { return method == http.MethodGet || method == h
 
 // resolveOwn tries the routes that have a Suffix or a Prefix. slash is the index of the last slash in path.
 func (s *Router) resolveOwn(method, path string, slash int) (route proxy.Route, ok bool) {
-	for _, r := range s.routes {
+	for _, r := range s.index.byLastByte[path[len(path)-1]] {
 		suffix := r.match(path[slash:], slash == 0)
 		if suffix != "" && (isRead(method) || slices.Contains(r.Methods, method)) && r.isFor(path[:slash]) {
 			route = s.resolveSuffix(r, path, suffix)
@@ -204,6 +224,9 @@ func (s *Router) resolved(v *proxy.Viewer, method, path string) proxy.Route {
 
 // entry returns the registered Route that Resolve matched to produce route, or nil.
 func (s *Router) entry(route proxy.Route) *Route {
+	if route.Kind == proxy.RouteFile {
+		return nil
+	}
 	for _, r := range s.routes {
 		if r.Kind == route.Kind && (r.Prefix == "" && r.Suffix == route.Suffix || r.hasPrefixOf(route.Suffix)) {
 			return r
@@ -214,7 +237,7 @@ func (s *Router) entry(route proxy.Route) *Route {
 
 // reserved returns the route whose Prefix matches the start of suffix, or nil.
 func (s *Router) reserved(suffix string) *Route {
-	for _, r := range s.routes {
+	for _, r := range s.index.prefixed {
 		if r.hasPrefixOf(suffix) {
 			return r
 		}

@@ -60,6 +60,7 @@ type Router struct {
 	cfg     Config
 	next    http.Handler // cfg.Next; see WrapNext
 	routes  []*Route
+	index   routeIndex
 	files   fileExistenceCache
 	sources catalogCache
 	exports listExports
