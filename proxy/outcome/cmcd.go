@@ -22,6 +22,9 @@ func (r *Record) cmcd() (d clientData) {
 	d.parse(r.CMCDSession)
 	d.parse(r.CMCDStatus)
 	_, query, _ := strings.Cut(r.Viewer.Target, "?")
+	if !strings.Contains(query, "CMCD=") {
+		return d
+	}
 	for parameter := range strings.SplitSeq(query, "&") {
 		if escaped, ok := strings.CutPrefix(parameter, "CMCD="); ok {
 			list, _ := url.QueryUnescape(escaped) // empty if it is malformed

@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 	"unicode"
 	"unicode/utf16"
@@ -32,7 +33,7 @@ func (r *Record) path() string { return proxy.RedactPath(clip(r.Viewer.LoggedPat
 // AppendJSON appends the record as one line of JSON, without queries and credentials.
 func (r *Record) AppendJSON(b []byte) []byte {
 	b = append(b, `{"time":"`...)
-	b = r.Start.UTC().AppendFormat(b, "2006-01-02T15:04:05.000Z")
+	b = appendTime(b, r.Start)
 	b = append(b, `","viewer":"`...)
 	b = append(r.Viewer.Addr.AppendTo(b), '"')
 	b = appendOptional(b, `,"user":`, clip(r.Viewer.Subject, maxText))
@@ -83,9 +84,8 @@ func (r *Record) appendClient(b []byte) []byte {
 
 // pageOf returns a Referer without the parts that may hold credentials.
 func pageOf(referer string) string {
-	if i := strings.IndexAny(referer, "?#"); i >= 0 {
-		referer = referer[:i]
-	}
+	referer, _, _ = strings.Cut(referer, "?")
+	referer, _, _ = strings.Cut(referer, "#")
 	scheme, rest, _ := strings.Cut(referer, "//")
 	authority, _, _ := strings.Cut(rest, "/")
 	if i := strings.LastIndexByte(authority, '@'); i >= 0 {
@@ -94,8 +94,35 @@ func pageOf(referer string) string {
 	return proxy.RedactPath(referer)
 }
 
+// A formattedSecond is the start of the times within one second, up to the decimal point.
+type formattedSecond struct {
+	unix int64
+	text string
+}
+
+var lastSecond atomic.Pointer[formattedSecond]
+
+// appendTime appends t in the format of RFC 3339, in UTC and with milliseconds.
+func appendTime(b []byte, t time.Time) []byte {
+	second := lastSecond.Load()
+	if second == nil || second.unix != t.Unix() {
+		second = &formattedSecond{t.Unix(), t.UTC().Format("2006-01-02T15:04:05")}
+		lastSecond.Store(second)
+	}
+	return append(appendFraction(append(b, second.text...), int64(t.Nanosecond())/1e6, 1e3), 'Z')
+}
+
 func appendSeconds(b []byte, d time.Duration) []byte {
-	return strconv.AppendFloat(b, d.Seconds(), 'f', 6, 64)
+	micros := max(d+time.Microsecond/2, 0).Microseconds()
+	return appendFraction(strconv.AppendInt(b, micros/1e6, 10), micros%1e6, 1e6)
+}
+
+// appendFraction appends a decimal point and the digits of n/scale. scale is a power of ten above n.
+func appendFraction(b []byte, n, scale int64) []byte {
+	point := len(b)
+	b = strconv.AppendInt(b, scale+n, 10)
+	b[point] = '.' // in place of the leading 1
+	return b
 }
 
 // appendOptional appends a key, which has its punctuation, and a string. It omits both if the string is empty.
@@ -159,5 +186,10 @@ func isPlainASCII(s, without string) bool {
 			return false
 		}
 	}
-	return !strings.ContainsAny(s, without)
+	for i := range len(without) {
+		if strings.IndexByte(s, without[i]) >= 0 {
+			return false
+		}
+	}
+	return true
 }
