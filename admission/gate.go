@@ -372,9 +372,9 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 }
 
 func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
-	now, req := time.Now(), newAdmittedViewer(ctx, v)
+	req := newAdmittedViewer(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol != "http" { // the grant may have expired since Check
-		if err := c.Authorize(v, now); err != nil {
+		if err := c.Authorize(v, time.Now()); err != nil {
 			return nil, g.logRefusal(v, err)
 		}
 	}

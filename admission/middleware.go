@@ -114,26 +114,30 @@ type fastMiddleware struct {
 
 var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
-// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie, a check for live content or
-// parsing.
+// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie or a check for live content.
 func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	k := playlist.Of(p.Path)
 	isPaced := !p.Head && m.canPace(p.Viewer, k)
 	if p.Viewer.Recorded || isPaced || cookieFor(m.cookie, p.Viewer, k) != nil {
 		return nil
 	}
-	if k.IsManifest() && m.needsSample(p) {
-		return nil
-	}
 	if token := m.playlistToken(p.Viewer, p.Path); token != "" {
 		return m.hitWithToken(p, token)
+	}
+	if k.IsManifest() {
+		return m.hitManifest(p)
 	}
 	return p.OfferTo(m.hitter)
 }
 
-// needsSample reports whether ServeHTTP should see the body of a requested manifest. The request that has fetched it
-// may have had none, because it was a HEAD or got a 304.
-func (m *fastMiddleware) needsSample(p *proxy.FastRequest) bool {
+// hitManifest returns the next handler's response for a manifest, and samples its body when that is due. The request
+// that has fetched it may have had none, because it was a HEAD or got a 304.
+func (m *fastMiddleware) hitManifest(p *proxy.FastRequest) *proxy.FastResponse {
+	h := p.OfferTo(m.hitter)
 	isOwn := p.Viewer.Route.Exists || p.Viewer.Route.Kind == proxy.RouteChannelList
-	return !p.Head && !isOwn && m.streams.declared.IsSampleDue(p.Path)
+	if h != nil && !isOwn && len(h.Body) > 0 && m.streams.declared.BeginSample(p.Path) {
+		defer m.streams.declared.EndSample()
+		m.streams.sampleHit(p.Path, h)
+	}
+	return h
 }

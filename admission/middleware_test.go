@@ -9,6 +9,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"reflect"
 	"strconv"
 	"strings"
 	"testing"
@@ -138,7 +139,7 @@ func TestWrapCookie(t *testing.T) {
 	f("nobody", "/live/x.m3u8", proxy.Viewer{}, false, "", answer(200, ""))
 }
 
-// The fast path is declined for responses that need a cookie, pacing or parsing.
+// The fast path is declined for responses that need a cookie or pacing.
 func TestWrapHit(t *testing.T) {
 	hits := &fakeFastHandler{}
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
@@ -148,9 +149,7 @@ func TestWrapHit(t *testing.T) {
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		streams := newStreamIndex()
-		streams.declared.BeginSample("/a/x.m3u8")
-		h := newMiddleware(hits, &o, streams, neverPlaying).(proxy.FastHandler).Hit(&p)
+		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, %d requests", what, h != nil, hits.n)
 		}
@@ -163,11 +162,6 @@ func TestWrapHit(t *testing.T) {
 	}, true)
 	f("segment", with, proxy.FastRequest{Path: "/a/x.ts"}, true)
 	f("no cookies here", Options{}, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
-	f("playlist without a sample", Options{}, proxy.FastRequest{Path: "/a/y.m3u8"}, false)
-	f("its header", Options{}, proxy.FastRequest{Path: "/a/y.m3u8", Head: true}, true)
-	f("the splitter's playlist", Options{}, proxy.FastRequest{
-		Path: "/a/y.m3u8", Viewer: &proxy.Viewer{Route: proxy.Route{Exists: true}},
-	}, true)
 	f("download", pace, proxy.FastRequest{Path: "/a/x.mp4"}, false)
 	f("what may be one", pace, proxy.FastRequest{Path: "/a/x"}, false)
 	f("its header", pace, proxy.FastRequest{Path: "/a/x.mp4", Head: true}, true)
@@ -177,6 +171,40 @@ func TestWrapHit(t *testing.T) {
 	if _, ok := newMiddleware(handlerFunc{}, &Options{}, newStreamIndex(), neverPlaying).(proxy.FastHandler); ok {
 		t.Error("a Hitter around none")
 	}
+}
+
+// A manifest that the fast path serves describes its stream, although the request that has fetched it had no body.
+func TestHitsAreSampled(t *testing.T) {
+	const text = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nx.ts\n#EXT-X-ENDLIST\n"
+	var compressed bytes.Buffer
+	z := gzip.NewWriter(&compressed)
+	io.WriteString(z, text)
+	z.Close()
+	f := func(header, body string, route proxy.Route, want bool) {
+		t.Helper()
+		hits, streams := &fakeFastHandler{}, newStreamIndex()
+		m := newMiddleware(hits, &Options{}, streams, neverPlaying).(proxy.FastHandler)
+		for _, hit := range []proxy.FastResponse{
+			{Header: []byte("HTTP/1.1 304 Not Modified\r\n\r\n")},
+			{Header: []byte("HTTP/1.1 " + header + "\r\n\r\n"), Body: [][]byte{[]byte(body[:5]), []byte(body[5:])}},
+		} {
+			hits.hit = hit
+			if m.Hit(&proxy.FastRequest{Path: "/a/x.m3u8", Viewer: &proxy.Viewer{Route: route}}) == nil {
+				t.Errorf("%q is no hit", hit.Header)
+			}
+		}
+		isDescribed := !reflect.ValueOf(streams.declared.Get("/a")).IsZero()
+		if isIndexed := streams.Lookup("/a/x.ts").Manifest != ""; isIndexed != want || isDescribed != want {
+			t.Errorf("%q: indexed %v, described %v, want %v", header, isIndexed, isDescribed, want)
+		}
+	}
+	size := strconv.Itoa(len(text))
+	f("200 OK", text, proxy.Route{}, true)
+	f("200 OK\r\nContent-Encoding: gzip", compressed.String(), proxy.Route{}, true)
+	f("206 Partial Content\r\nContent-Range: bytes 0-"+strconv.Itoa(len(text)-1)+"/"+size, text, proxy.Route{}, true)
+	f("206 Partial Content\r\nContent-Range: bytes 0-44/"+size, text[:45], proxy.Route{}, false)
+	f("404 Not Found", text, proxy.Route{}, false)
+	f("200 OK", text, proxy.Route{Exists: true}, false) // the splitter describes its own streams
 }
 
 type fakeFastHandler struct {

@@ -1,6 +1,8 @@
 package admission
 
 import (
+	"bufio"
+	"bytes"
 	"hash/maphash"
 	"io"
 	"net/http"
@@ -35,6 +37,25 @@ func newProxiedStreams(x *manifest.Index) *proxiedStreams {
 func (s *proxiedStreams) isRepeated(path string, body []byte) bool {
 	sum := maphash.String(s.seed, path) ^ maphash.Bytes(s.seed, body)
 	return s.recent[sum%uint64(len(s.recent))].Swap(sum) == sum
+}
+
+// declare describes the stream of a manifest that the index has.
+func (s *proxiedStreams) declare(path string, text []byte) {
+	f := s.Lookup(path)
+	s.declared.Add(f.Folder, path, text)
+	s.declared.Add(manifest.TrimExt(f.Top), path, text) // its title once the folder has a second stream
+}
+
+// sampleHit reads the manifest in a fast-path response, if that has a whole one.
+func (s *proxiedStreams) sampleHit(path string, h *proxy.FastResponse) {
+	res, err := http.ReadResponse(bufio.NewReaderSize(bytes.NewReader(h.Header), len(h.Header)), nil)
+	if err != nil || !manifest.IsWhole(res) || res.ContentLength > manifest.MaxSize {
+		return
+	}
+	if text, ok := manifest.Decode(bytes.Join(h.Body, nil), res.Header.Get("Content-Encoding")); ok {
+		s.Add(path, text)
+		s.declare(path, text)
+	}
 }
 
 // A responseWriter sets the token cookie on a response, paces its body, or copies it for playlist parsing. It is not
@@ -171,9 +192,7 @@ func (w *responseWriter) finish() {
 	}
 	streams.Add(w.path, text)
 	if w.isSample {
-		f := streams.Lookup(w.path)
-		streams.declared.Add(f.Folder, w.path, text)
-		streams.declared.Add(manifest.TrimExt(f.Top), w.path, text) // its title once the folder has a second stream
+		streams.declare(w.path, text)
 	}
 }
 

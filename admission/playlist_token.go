@@ -130,13 +130,13 @@ func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy
 	r.request.AcceptEncoding, r.request.Range = "", ""
 	r.request.IsExtended = true
 	r.request.RewriteLimit = maxFastRewrite
-	h := r.request.OfferTo(m.hitter)
+	h := m.hitManifest(&r.request)
 	r.request = proxy.FastRequest{}
 	if h == nil || !bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
 		tokenResponses.Put(r)
 		return h
 	}
-	r.original = h
+	r.original, r.WriteTimeout = h, h.WriteTimeout
 	r.text = m.newTokenRewriter(p.Viewer, p.Path, token).appendTo(r.text[:0], joined(h.Body))
 	r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
 	return &r.FastResponse

@@ -63,16 +63,15 @@ func (c *playbackClock) add(now time.Time, duration, sendTime time.Duration) (la
 
 // RecordSendTime records how long the writes of a response to v have blocked.
 func (g *Gate) RecordSendTime(v *proxy.Viewer, d time.Duration) {
-	duration := g.streams.Lookup(v.Path).Duration
-	isSegment := duration > 0 || kindOf(v, v.Path).IsStreamResource()
+	id := g.identify(v)
+	isSegment := id.segment > 0 || (!id.download && !id.playlist)
 	if !isSegment {
 		return
 	}
-	key := g.identify(v).key
 	g.slots.mu.Lock()
 	defer g.slots.mu.Unlock()
-	p := g.slots.http[key]
-	if p != nil && p.clock.add(time.Now(), cmp.Or(duration, usualSegmentDuration), d) {
+	p := g.slots.http[id.key]
+	if p != nil && p.clock.add(time.Now(), cmp.Or(id.segment, usualSegmentDuration), d) {
 		p.RecordLag()
 	}
 }

@@ -73,7 +73,12 @@ func parseCredentials(v *proxy.Viewer, query string, names []string, cookie stri
 // isValidToken reports whether a token is short enough and consists of visible ASCII, so that it is safe in a
 // Set-Cookie header.
 func isValidToken(token string) bool {
-	return len(token) <= maxToken && !strings.ContainsFunc(token, func(r rune) bool { return r <= ' ' || r >= 0x7f })
+	for i := range len(token) {
+		if token[i] <= ' ' || token[i] >= 0x7f {
+			return false
+		}
+	}
+	return len(token) <= maxToken
 }
 
 // TokenFromQuery returns the last token in a query, and the number of tokens. Empty values are ignored (RFC 6749 §3.1).
@@ -100,7 +105,7 @@ func TokenFromQuery(query string, names []string, rtsp bool) (token string, n in
 // unescape decodes a query value, or returns it unchanged if that fails. It does not allocate for signed-URL tokens and
 // JWTs, which need no escaping.
 func unescape(value string) string {
-	if !strings.ContainsAny(value, "%+") {
+	if !strings.Contains(value, "%") && !strings.Contains(value, "+") {
 		return value
 	}
 	if s, err := url.QueryUnescape(value); err == nil {

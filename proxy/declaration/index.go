@@ -38,24 +38,13 @@ func NewIndex() *Index {
 func (x *Index) BeginSample(path string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	if !x.isSampleDue(path) || x.samples == maxSamples {
+	last, _ := x.sampled.Get(path)
+	if time.Since(last) < sampleInterval || x.samples == maxSamples {
 		return false
 	}
 	x.sampled.Add(strings.Clone(path), time.Now())
 	x.samples++
 	return true
-}
-
-// IsSampleDue reports whether the manifest at path has no recent sample.
-func (x *Index) IsSampleDue(path string) bool {
-	x.mu.Lock()
-	defer x.mu.Unlock()
-	return x.isSampleDue(path)
-}
-
-func (x *Index) isSampleDue(path string) bool {
-	last, _ := x.sampled.Get(path)
-	return time.Since(last) >= sampleInterval
 }
 
 // EndSample makes room for another sample.
