@@ -106,6 +106,8 @@ type Cache struct {
 	silentUntil atomic.Int64 // in Unix nanoseconds; see silenceTTL
 	forward     *forward.Handler
 	background  *taskGroup
+
+	hasBlockingReloads atomic.Bool // latest has had a playlist whose key has _HLS_* parameters
 }
 
 var (

@@ -73,7 +73,7 @@ func (p *fastPathResponsePool) dateField(now time.Time) string {
 func newFastHitPool(c *Cache) fastPathResponsePool {
 	return fastPathResponsePool{pool: &sync.Pool{New: func() any {
 		h := &fastPathResponse{cache: c, request: http.Header{}}
-		h.Done = h.done
+		h.Done, h.WriteTimeout = h.done, c.opt.Lag
 		return h
 	}}}
 }
@@ -95,7 +95,7 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	now := time.Now()
 	f := c.lookup(&q, now)
-	if !c.canUseFastPath(&q, &f, now) || !h.prepare(&q, &f, now) {
+	if !c.isHit(&q, &f, now) || !c.fitsFastPath(&q, &f) || !h.prepare(&q, &f, now) {
 		h.release()
 		return nil
 	}
@@ -178,7 +178,7 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	if c.keys.Host {
 		host = keys.NormalizeHost(p.Host, p.Viewer.Secure)
 	}
-	q = lookupRequest{path: p.Path, options: c.optionsOf(p.Path), directives: noDirectives, fast: p}
+	q = lookupRequest{path: p.Path, query: p.Query, options: c.optionsOf(p.Path), directives: noDirectives, fast: p}
 	if q.options.credentials != nil { // a verdict depends on headers that the fast path does not parse
 		return q, false
 	}
@@ -187,26 +187,14 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	return q, true
 }
 
-// canUseFastPath reports whether f, the result of the lookup q, can be served without waiting or asking the origin.
-func (c *Cache) canUseFastPath(q *lookupRequest, f *lookupResult, now time.Time) bool {
+// fitsFastPath reports whether a hit can be sent as a proxy.FastResponse.
+func (c *Cache) fitsFastPath(q *lookupRequest, f *lookupResult) bool {
 	p, m := q.fast, f.meta
 	switch {
-	case f.usability != rules.Usable, m.Size < 0, c.isRejectedAsFrozen(m, now), m.outlivesPlainReload(p.Query):
+	case m.outlivesPlainReload(p.Query): // its header differs from the serialized one
 		return false
-	case (m.NeedsQuery || f.denial != sharing.NotDenied) && p.Query != q.key.Query:
-		return false
-	case c.lacksCookie(m), c.mayLackTokens(m, q.key, p.Query):
-		return false
-	case m.isFailure() && !c.sharing.IsPublic(q.key, q.path): // see mayNeedOwn
-		return false
-	}
-	return !p.IsExtended || c.canServeExtended(q, f)
-}
-
-// canServeExtended has the further conditions of canUseFastPath for an extended request.
-func (c *Cache) canServeExtended(q *lookupRequest, f *lookupResult) bool {
-	p, m := q.fast, f.meta
-	switch {
+	case !p.IsExtended:
+		return true
 	case m.Status != http.StatusOK, f.denial != sharing.NotDenied, m.isPersonal():
 		return false
 	case p.RewriteLimit > 0 && (m.Size > p.RewriteLimit || m.Header["Content-Encoding"] != nil):

@@ -106,6 +106,9 @@ func (c *Cache) setLatest(name string, o *object, p *media.PlaylistSummary) {
 		return
 	}
 	position := &media.PlaylistSummary{Class: p.Class, Target: p.Target, First: p.First, Last: p.Last, Parts: p.Parts}
+	if o.meta.Load().Key != name {
+		c.hasBlockingReloads.Store(true)
+	}
 	c.latest.Add(name, latestPlaylist{weak.Make(o), position})
 }
 
@@ -175,10 +178,12 @@ func dirOf(path string) string { return path[:strings.LastIndexByte(path, '/')+1
 // newerVersion returns the newest version of a live playlist if it is cached under another key and satisfies the
 // request: it contains what a blocking reload waits for, or it is recent enough for a plain reload.
 func (c *Cache) newerVersion(k keys.Key, path string, h http.Header, now time.Time) (*object, *objectMetadata) {
-	if c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
+	name := k.Stream()
+	hasOneKey := name == k.ID && !c.hasBlockingReloads.Load()
+	if hasOneKey || c.options().Media != mediaAware || !playlist.MayBeManifest(path) {
 		return nil, nil
 	}
-	o, p := c.getLatest(k.Stream())
+	o, p := c.getLatest(name)
 	if o == nil || !o.matches(h) {
 		return nil, nil
 	}

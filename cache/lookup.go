@@ -17,6 +17,7 @@ import (
 type lookupRequest struct {
 	key        keys.Key
 	path       string // canonical
+	query      string // the viewer's, of which key may leave some out
 	options    pathOptions
 	directives rules.RequestDirectives
 	req        *http.Request      // nil on the fast path, where headers are not parsed
@@ -63,6 +64,24 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 		f.usability, f.isApplicable = f.meta.usability(now, q.directives), true
 	}
 	return f
+}
+
+// isHit reports whether f, the result of the lookup q, serves the request as it is: without waiting, and without asking
+// the origin. planBody then chooses its form. The fast path serves nothing else; for the rest, see tryServe.
+func (c *Cache) isHit(q *lookupRequest, f *lookupResult, now time.Time) bool {
+	m := f.meta
+	if f.usability != rules.Usable || m.Size < 0 {
+		return false
+	}
+	// An error may be a refusal of what the fill has left out. Only ServeHTTP can see whether the viewer has more.
+	mayBeRefusal := f.denial != sharing.NotDenied || m.isFailure()
+	switch {
+	case mayBeRefusal && (q.req != nil || !c.sharing.IsPublic(q.key, q.path)):
+		return false
+	case (m.NeedsQuery || f.denial != sharing.NotDenied) && q.query != q.key.Query:
+		return false
+	}
+	return !c.isRejectedAsFrozen(m, now) && !c.lacksCookie(m) && !c.mayLackTokens(m, q.key, q.query)
 }
 
 // find returns the cached object for a request, and the time until which its key is marked uncacheable. For a live

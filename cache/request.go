@@ -97,7 +97,7 @@ func isUpgrade(req *http.Request) bool {
 // serveGet serves a GET or HEAD request from the cache or through a fill.
 func (v *viewerRequest) serveGet() {
 	c, h := v.c, v.req.Header
-	q := lookupRequest{path: v.req.URL.Path, directives: noDirectives, req: v.req}
+	q := lookupRequest{path: v.req.URL.Path, query: v.req.URL.RawQuery, directives: noDirectives, req: v.req}
 	q.options = c.optionsOf(q.path)
 	v.options = q.options
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
@@ -145,6 +145,9 @@ func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
 	}
 	if v.byteRange.IsValid() {
 		f = v.lookupRange(*q, f, now)
+	}
+	if c.isHit(q, &f, now) {
+		return v.serveHit(f.object, f.meta, f.usability, now)
 	}
 	if v.shouldAddQuery(q, &f, now) {
 		v.addQuery()

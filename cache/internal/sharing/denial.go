@@ -59,7 +59,10 @@ func (r *Request) OpensSession(res *http.Response) bool {
 }
 
 // IsHTML reports whether a response is a web page.
-func IsHTML(h http.Header) bool { return strings.HasPrefix(h.Get("Content-Type"), "text/html") }
+func IsHTML(h http.Header) bool {
+	types := h["Content-Type"]
+	return len(types) > 0 && strings.HasPrefix(types[0], "text/html")
+}
 
 func redirectOf(status int, h http.Header) *url.URL {
 	if status/100 != 3 || status == http.StatusNotModified || h["Location"] == nil {
