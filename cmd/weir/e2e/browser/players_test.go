@@ -59,6 +59,38 @@ func TestBrowsers(t *testing.T) {
 	}
 }
 
+// hls.js plays ffmpeg's live HLS through the cache, whose hits take the fast path.
+//
+//e2e:realtime
+func TestBrowserTakesFastPath(t *testing.T) {
+	proxytest.Need(t, "ffmpeg", "ffmpeg")
+	needBrowser(t)
+	t.Parallel()
+	dir, admin := t.TempDir(), proxytest.ClosedAddr(t)
+	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+	startLiveStreams(t, dir)
+	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
+	edge := harness.StartCacheEdge(t, origin.URL, "-admin", admin)
+	wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
+	for _, name := range []string{"first", "second", "third"} { // the query keeps them from sharing a reload
+		wall.add(name, "hls", edge+"/live/index.m3u8?token="+name, 0)
+	}
+	startChromium(t, wall.serve(t))
+	proxytest.Must(t, wall.await(t))
+	metric := func(name string) float64 {
+		n, err := harness.Metric(admin, name)
+		proxytest.Must(t, err)
+		return n
+	}
+	hits := metric("weir_cache_hits_total") // first, since the players go on
+	fast := metric(`weir_front_fast_path_responses_total{protocol="http"}`)
+	firstRequests := metric(`weir_front_connections_total{protocol="http"}`) // net/http serves those
+	t.Logf("%v of %v hits took the fast path, on %v connections", fast, hits, firstRequests)
+	if fast == 0 || fast < 0.95*hits-firstRequests {
+		t.Error("want 95% of the hits on kept connections")
+	}
+}
+
 // A playerReport is what testdata/player.js posts.
 type playerReport struct {
 	Done             bool

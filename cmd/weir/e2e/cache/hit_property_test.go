@@ -71,6 +71,9 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 		}
 	}
 	for name, e := range edges {
+		if n := e.fastPathResponses(t); (n >= 100) != (name != "net/http") {
+			t.Errorf("%s: %v responses on the fast path", name, n)
+		}
 		for _, counter := range []string{"hits", "misses", "passed", "ram_bytes", "origin_requests"} {
 			proxytest.WaitFor(t, name+" counts the same "+counter, func() bool {
 				return e.cacheCounter(t, counter) == oracle.cacheCounter(t, counter)
@@ -81,6 +84,14 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 
 func (e *cacheEdge) cacheCounter(t *testing.T, name string) float64 {
 	n, err := harness.Metric(e.admin, "weir_cache_"+name+"_total")
+	proxytest.Must(t, err)
+	return n
+}
+
+// fastPathResponses returns the count of the listener at e.url.
+func (e *cacheEdge) fastPathResponses(t *testing.T) float64 {
+	scheme, _, _ := strings.Cut(e.url, ":")
+	n, err := harness.Metric(e.admin, `weir_front_fast_path_responses_total{protocol="`+scheme+`"}`)
 	proxytest.Must(t, err)
 	return n
 }

@@ -22,9 +22,16 @@ import (
 // An edge obtains a certificate, serves it, and renews it before it expires. The CA is Pebble, with a validity of 15 s.
 func TestACME(t *testing.T) {
 	t.Parallel()
+	for _, flag := range []string{"-https.http2=true", "-https.http2=false"} {
+		t.Run(flag, func(t *testing.T) { testACME(t, flag) })
+	}
+}
+
+func testACME(t *testing.T, flag string) {
+	t.Parallel()
 	host, dir := proxytest.Host(), t.TempDir()
 	startPebble(t, host, dir, 15*time.Second)
-	startACMEEdge(t, harness.Binary(t), host, dir, host+":14000")
+	startACMEEdge(t, harness.Binary(t), host, dir, host+":14000", flag)
 
 	var first *x509.Certificate
 	proxytest.WaitFor(t, "a certificate", func() bool {
@@ -138,10 +145,11 @@ func readsOlderACMEDirectory(t *testing.T, older string) {
 }
 
 // startACMEEdge starts an edge that gets the certificate for edge.example.org from the CA at the address ca.
-func startACMEEdge(t *testing.T, program, host, dir, ca string) *proxytest.Process {
+func startACMEEdge(t *testing.T, program, host, dir, ca string, flags ...string) *proxytest.Process {
 	cmd := exec.Command(program, "-https", host+":5001", "-http", "", "-rtsp", "", "-splitter.udp", "",
 		"-admin", host+harness.AdminPort, "-tls.acme", "edge.example.org", "-tls.acme-dir", filepath.Join(dir, "kept"),
 		"-tls.acme-url", "https://"+ca+"/dir")
+	cmd.Args = append(cmd.Args, flags...)
 	cmd.Env = append(os.Environ(), "SSL_CERT_FILE="+filepath.Join(dir, "cert.pem"))
 	return proxytest.Start(t, cmd)
 }
