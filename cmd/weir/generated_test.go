@@ -111,7 +111,8 @@ func metricsPage(t *testing.T) string {
 	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen",
 		"127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB", "-timeshift.dir", t.TempDir(),
 		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key",
-		filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5", "-webrtc", "127.0.0.1:0")
+		filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5", "-webrtc", "127.0.0.1:0",
+		"-http", "127.0.0.1:0")
 	c := agent.NewConfig()
 	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
 	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Metrics, zap.NewNop())
