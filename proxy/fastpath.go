@@ -25,7 +25,7 @@ type ExtendedFastHandler interface {
 	ExtendedHandler() FastHandler
 }
 
-// A FastRequest is an HTTP/1.1 GET or HEAD on a keep-alive connection, without a body, Expect or Upgrade. Unless
+// A FastRequest is a GET or HEAD on a keep-alive connection, without a body, Expect or Upgrade. Unless
 // IsExtended is set, a cache can serve it with a stored response as is: it has no conditions, range, cache directives,
 // Via or TE.
 type FastRequest struct {
@@ -40,8 +40,9 @@ type FastRequest struct {
 	AcceptEncoding, Origin, Referer string // the values of these headers
 
 	// IsExtended means that the request may have the fields below, "TE: trailers", or a Via header that names no Weir.
-	// It may also have come over HTTP/2.
 	IsExtended bool
+	// IsHTTP2 implies IsExtended. Flow control may then hold up even a short body.
+	IsHTTP2 bool
 
 	IfNoneMatch, IfModifiedSince, Range, CacheControl string // the values of these headers
 

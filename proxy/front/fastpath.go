@@ -1,6 +1,7 @@
 package front
 
 import (
+	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -307,6 +308,9 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (err error) 
 	}
 	c.markServed()
 	c.l.hits.Add(1)
+	if len(x.rules) > 0 && x.record.Status == http.StatusNotModified {
+		h.Header = withoutContentType(h.Header)
+	}
 	x.vec = append(append(x.usualBuffers[:0], h.Header), h.Body...)
 	var sent int64
 	switch {
@@ -322,6 +326,15 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (err error) 
 	x.record.Bytes = max(sent-int64(len(h.Header)), 0)
 	c.lastResponse = time.Now()
 	return err
+}
+
+// withoutContentType removes a Content-Type that a rule has added to a 304, as net/http does with HTTP/1.1.
+func withoutContentType(header []byte) []byte {
+	before, rest, found := bytes.Cut(header, []byte("\r\nContent-Type:"))
+	if !found {
+		return header
+	}
+	return append(before, rest[bytes.IndexByte(rest, '\r'):]...)
 }
 
 // writePlain writes vec to the socket, and consumes it.

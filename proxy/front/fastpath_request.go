@@ -44,6 +44,7 @@ func (p requestParseState) advance(b []byte) requestParseState {
 // its strings are parts of a copy of the request line, and of one of the header.
 type fastPathRequest struct {
 	head                    bool
+	isHTTP2                 bool
 	raw                     bool   // see proxy.FastRequest
 	target                  string // as received
 	viewerPath, path, query string
@@ -142,7 +143,8 @@ func (r *fastPathRequest) describe(p *proxy.FastRequest, v *proxy.Viewer) {
 	p.Viewer, p.Query = v, v.Query
 	p.AcceptEncoding = h.get(acceptEncodingField)
 	p.Origin, p.Referer = h.get(originField), h.get(refererField)
-	p.IsExtended = h.class >= extendedRequest
+	p.IsHTTP2 = r.isHTTP2
+	p.IsExtended = r.isHTTP2 || h.class >= extendedRequest // a handler of an earlier release expects only HTTP/1.1
 	p.IfNoneMatch, p.IfModifiedSince = h.get(ifNoneMatchField), h.get(ifModifiedSinceField)
 	p.Range, p.CacheControl = h.get(rangeField), h.get(cacheControlField)
 }

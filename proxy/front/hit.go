@@ -10,6 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/icecast"
 	"weir/proxy/outcome"
 	"weir/proxy/roster"
 )
@@ -84,6 +85,9 @@ func (x *exchange) offerTo(handler proxy.FastHandler) *proxy.FastResponse {
 		return nil
 	}
 	if x.header.get(originField) == httprule.OpaqueSite && roster.IsRedirected(v) { // see prepareRedirect
+		return nil
+	}
+	if icecast.PageAt(x.path) != icecast.NoPage { // icecast.Serve rewrites it
 		return nil
 	}
 	x.describe(&x.request, v)

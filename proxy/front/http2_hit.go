@@ -35,12 +35,12 @@ func (f *Front) serveHTTP2Hit(w *http2Writer, r *http.Request, x *exchange) bool
 // readHTTP2 completes a request whose header has been read, and reports whether it may be a hit.
 func (r *fastPathRequest) readHTTP2(req *http.Request) bool {
 	r.head, r.host = req.Method == http.MethodHead, req.Host
+	r.isHTTP2 = true
 	isSimple := (r.head || req.Method == http.MethodGet) && req.ContentLength == 0
 	if !isSimple || r.header.class > extendedRequest || r.header.namesTwoClients() {
 		return false
 	}
-	r.header.class = extendedRequest // a handler of an earlier release expects only HTTP/1.1
-	return r.parseTarget(req.RequestURI) && r.path != readyPath
+	return r.parseTarget(req.RequestURI) && r.path != readyPath && !isNavigation(req)
 }
 
 // writeHTTP2Hit sends a response, and ends its record.
@@ -64,7 +64,7 @@ func (f *Front) writeHTTP2Hit(w *http2Writer, r *http.Request, x *exchange, h *p
 func setHitHeader(h http.Header, encoded []byte) {
 	_, lines, _ := strings.Cut(string(encoded), "\n")
 	values := make([]string, 0, strings.Count(lines, "\n"))
-	h["Content-Type"] = nil // keeps net/http from sniffing a type
+	h["Content-Type"], h["Date"] = nil, nil // keeps net/http from adding them
 	for line := range strings.Lines(lines) {
 		name, value, isField := strings.Cut(line, ":")
 		if !isField {

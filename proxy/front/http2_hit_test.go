@@ -67,6 +67,8 @@ func TestHTTP2Hits(t *testing.T) {
 		f(0, "GET", "/a", http.Header{"If-Match": {"*"}})
 		f(0, "GET", "/a", http.Header{"Range": {"bytes=0-", "bytes=1-"}})
 		f(0, "GET", "/a", http.Header{"Via": {"1.1 weir-abc"}})
+		f(0, "GET", "/a", http.Header{"Accept": {"text/html"}})
+		f(0, "GET", "/radio.m3u", http.Header{})
 		f(0, "POST", "/a", http.Header{})
 		f(0, "GET", readyPath, http.Header{})
 	})

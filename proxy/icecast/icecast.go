@@ -30,8 +30,15 @@ const (
 
 // PageOf returns what r asks for if it reaches Icecast.
 func PageOf(r *http.Request) Page {
-	switch p := r.URL.Path; {
-	case r.Method != http.MethodGet:
+	if r.Method != http.MethodGet {
+		return NoPage
+	}
+	return PageAt(r.URL.Path)
+}
+
+// PageAt returns the page that a GET of the path p requests.
+func PageAt(p string) Page {
+	switch {
 	case strings.HasSuffix(p, ".m3u"):
 		return M3U
 	case strings.HasSuffix(p, ".xspf"):

@@ -165,7 +165,8 @@ func (s *hitSite) startEdge(way hitWay) *cacheEdge {
 		"-origin", s.origin, "-origin.check=0", "-drain.notice=0s", "-log.level=warn", "-cache.prefetch=0",
 		"-admission.keys=keys", "-admission.anonymous=/open/", "-admission.token-transport=query",
 		"-admission.shed-cpu=0", "-admission.shed-memory=0",
-		"-rule=/open/dropped/#drop-request-header=If-None-Match,drop-request-header=Accept-Encoding")
+		"-rule=/open/dropped/#drop-request-header=If-None-Match,drop-request-header=Accept-Encoding",
+		"-rule=/open/long.m3u8#ttl=1h,hide-header=Date")
 	if way.scheme == "https" {
 		cmd.Args = append(cmd.Args, "-http=", "-tls.cert=cert", "-tls.key=key")
 	}
