@@ -25,21 +25,25 @@ const maxHitChunks = 32
 // it can be aborted. Smaller responses fit in the socket buffer at once for all but the slowest viewers.
 const maxUntrackedSize = 256 << 10
 
+// maxUntrackedHTTP2Size is maxUntrackedSize for HTTP/2: what net/http sends after the handler has returned.
+const maxUntrackedHTTP2Size = 4000
+
 // minZeroCopySize is the size in bytes from which a body is cheaper to send by reference than to copy.
 const minZeroCopySize = 64 << 10
 
 // A fastPathResponse is a pooled proxy.FastResponse with its buffers.
 type fastPathResponse struct {
 	proxy.FastResponse
-	cache    *Cache
-	ticket   proxy.Ticket
-	buf      []byte
-	bufs     [maxHitChunks][]byte
-	pinned   []*store.Chunk
-	size     int64 // of the body
-	reserved int64 // its share of fastPathResponsePool.bytes
-	filled   int64 // see store.Object.TakeFilled
-	failed   bool  // the response has an error status
+	cache     *Cache
+	ticket    proxy.Ticket
+	buf       []byte
+	bufs      [maxHitChunks][]byte
+	pinned    []*store.Chunk
+	size      int64 // of the body
+	reserved  int64 // its share of fastPathResponsePool.bytes
+	pinsWhole bool  // it counts in object.wholeHits
+	filled    int64 // see store.Object.TakeFilled
+	failed    bool  // the response has an error status
 
 	meta *objectMetadata
 	plan responseBodyPlan
@@ -134,10 +138,10 @@ func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.T
 		return false
 	}
 	hasBody := !p.Head && b.code != http.StatusNotModified
-	if hasBody && p.IsExtended && h.cache.needsWriteTimeout(b.length) {
+	if hasBody && p.IsExtended && h.cache.needsWriteTimeout(p, b.length) {
 		return false
 	}
-	if hasBody && !h.pinBody() {
+	if hasBody && !h.pinBody(p.IsExtended) {
 		return false
 	}
 	if !h.admit(p) {
@@ -210,9 +214,9 @@ func (c *Cache) fitsFastPath(q *lookupRequest, f *lookupResult) bool {
 const maxExtendedSize = 4 << 20
 
 // needsWriteTimeout reports whether a body of this size for an extended request is left to ServeHTTP, which applies
-// -cache.write-timeout. The fast path has a fixed timeout that is close to the default.
-func (c *Cache) needsWriteTimeout(size int64) bool {
-	if c.opt.Lag != defaultWriteTimeout {
+// -cache.write-timeout. With HTTP/1.1, the fast path has a fixed timeout that is close to the default.
+func (c *Cache) needsWriteTimeout(p *proxy.FastRequest, size int64) bool {
+	if c.opt.Lag != defaultWriteTimeout && !p.IsHTTP2 {
 		return size > maxUntrackedSize
 	}
 	return size > maxExtendedSize
@@ -220,24 +224,19 @@ func (c *Cache) needsWriteTimeout(size int64) bool {
 
 // pinBody sets the body, and keeps its chunks in RAM while it is sent. It returns false if one is incomplete or not in
 // RAM.
-func (h *fastPathResponse) pinBody() (ok bool) {
+func (h *fastPathResponse) pinBody(isExtended bool) (ok bool) {
 	b, m := &h.plan, &h.meta.BaseMetadata
 	h.size = b.length
+	if !h.reserve(isExtended) {
+		return false
+	}
 	switch b.form() {
 	case gzipForm:
-		h.Body = append(h.bufs[:0], b.gzipped.Bytes())
-		return h.reserve(b.length)
+		h.Body, ok = append(h.bufs[:0], b.gzipped.Bytes()), true
 	case rangeForm:
-		r := b.ranges[0]
-		start := r.From - r.From%m.Chunk
-		end := min((r.To+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
-		if h.reserve(end - start) {
-			h.pinned, h.Body, ok = b.o.PinRange(m, r.From, r.To, h.pinned, h.bufs[:0])
-		}
+		h.pinned, h.Body, ok = b.o.PinRange(m, b.ranges[0].From, b.ranges[0].To, h.pinned, h.bufs[:0])
 	default:
-		if h.reserve(m.Size) {
-			h.pinned, h.Body, ok = b.o.PinAll(m, h.pinned, h.bufs[:0])
-		}
+		h.pinned, h.Body, ok = b.o.PinAll(m, h.pinned, h.bufs[:0])
 	}
 	return ok
 }
@@ -251,24 +250,45 @@ func (h *fastPathResponse) lend() bool {
 	return all
 }
 
-// reserve accounts for n bytes that stay pinned until the viewer has received them. Fast-path hits together pin at most
-// an eighth of the RAM tier, so that slow viewers leave room for new objects.
-func (h *fastPathResponse) reserve(n int64) bool {
-	c := h.cache
-	if c.fastPath.bytes.Add(n) > c.store.tiers.RAM.Limit()/8 {
-		c.fastPath.bytes.Add(-n)
-		return false
+// reserve accounts for the bytes that stay pinned until the viewer has received them. Fast-path hits together pin at
+// most an eighth of the RAM tier, so that slow viewers leave room for new objects. Extended requests leave half of that
+// to the others. An object that several hits pin whole counts once.
+func (h *fastPathResponse) reserve(isExtended bool) bool {
+	c, b, m := h.cache, &h.plan, h.meta
+	h.reserved = m.Size
+	if b.form() == rangeForm {
+		r := b.ranges[0]
+		h.reserved = min((r.To+m.Chunk-1)/m.Chunk*m.Chunk, m.Size) - r.From/m.Chunk*m.Chunk
 	}
-	h.reserved = n
-	return true
+	h.pinsWhole = h.reserved == m.Size
+	if h.pinsWhole && b.o.wholeHits.Add(1) > 1 {
+		return true
+	}
+	limit := c.store.tiers.RAM.Limit() / 8
+	if isExtended {
+		limit /= 2
+	}
+	return c.fastPath.bytes.Add(h.reserved) <= limit
+}
+
+// unreserve undoes reserve, also if that has failed.
+func (h *fastPathResponse) unreserve() {
+	if !h.pinsWhole || h.plan.o.wholeHits.Add(-1) == 0 {
+		h.cache.fastPath.bytes.Add(-h.reserved)
+	}
+	h.reserved, h.pinsWhole = 0, false
 }
 
 // admit asks admission control to accept the viewer, and reports whether it did. A rejected request falls back to
 // ServeHTTP, which sends the error.
 func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
 	var err error
-	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.size > maxUntrackedSize)
+	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.isLongLived(p))
 	return err == nil
+}
+
+func (h *fastPathResponse) isLongLived(p *proxy.FastRequest) bool {
+	return h.size > maxUntrackedSize || (p.IsHTTP2 && h.size > maxUntrackedHTTP2Size)
 }
 
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
@@ -288,9 +308,8 @@ func (h *fastPathResponse) done(n int64) {
 }
 
 func (h *fastPathResponse) release() {
-	h.cache.fastPath.bytes.Add(-h.reserved)
+	h.unreserve()
 	h.size = 0
-	h.reserved = 0
 	h.filled = 0
 	h.meta = nil
 	h.plan = responseBodyPlan{}

@@ -3,6 +3,7 @@ package cache
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"io"
 	"math"
 	"net/http"
@@ -208,6 +209,72 @@ func TestLongRangesKeepTheWriteTimeout(t *testing.T) {
 	f(30*time.Second, "bytes=0-999999", true)
 	f(5*time.Minute, "bytes=0-999999", false)
 	f(5*time.Minute, "bytes=0-999", true)
+}
+
+// Slow viewers of one segment count once toward the pinned bytes. Those of many leave room for plain requests.
+func TestSlowViewersLeaveRoomOnFastPath(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText(randomBytes(1<<20), "Cache-Control", "max-age=600"))
+		for n := range 6 {
+			r.get("/" + strconv.Itoa(n) + ".ts")
+		}
+		synctest.Wait() // let the fills end
+		var held []*proxy.FastResponse
+		f := func(n int, isHTTP2, want bool) {
+			t.Helper()
+			p := &proxy.FastRequest{Path: "/" + strconv.Itoa(n) + ".ts", Viewer: &proxy.Viewer{}}
+			p.IsExtended, p.IsHTTP2 = isHTTP2, isHTTP2
+			h := r.Hit(p)
+			if h != nil {
+				held = append(held, h)
+			}
+			if (h != nil) != want {
+				t.Errorf("%s, HTTP/2 %v, with %d held: on the fast path is %v", p.Path, isHTTP2, len(held), h != nil)
+			}
+		}
+		for n := range 100 {
+			f(n%3, true, true)
+		}
+		f(3, false, true)
+		f(4, true, false) // a sixteenth of the RAM tier is pinned
+		f(5, false, true)
+		for _, h := range held {
+			h.Done(0)
+		}
+		if n := r.fastPath.bytes.Load(); n != 0 {
+			t.Errorf("%d bytes stay reserved", n)
+		}
+	})
+}
+
+// Flow control can hold up a short body, so admission control must be able to end it.
+func TestShortHTTP2HitsCanBeEnded(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText(randomBytes(20_000), "Cache-Control", "max-age=600"))
+		r.get("/a.ts")
+		synctest.Wait() // let the fill end
+		gate := &stopperRecorder{Admitter: proxy.Open}
+		r.env.Gate = gate
+		for _, isHTTP2 := range []bool{false, true} {
+			p := &proxy.FastRequest{Path: "/a.ts", Viewer: &proxy.Viewer{}, IsExtended: true, IsHTTP2: isHTTP2, Served: gate}
+			r.Hit(p).Done(0)
+			if gate.hasStopper != isHTTP2 {
+				t.Errorf("HTTP/2 %v: can be ended is %v", isHTTP2, gate.hasStopper)
+			}
+		}
+	})
+}
+
+type stopperRecorder struct {
+	proxy.Admitter
+	hasStopper bool
+}
+
+func (*stopperRecorder) End() {}
+
+func (g *stopperRecorder) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+	g.hasStopper = proxy.StopperFrom(ctx) != nil
+	return g.Admitter.Admit(ctx, v)
 }
 
 func BenchmarkFastPathHit(b *testing.B) {

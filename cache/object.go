@@ -17,6 +17,8 @@ type object struct {
 	store   *storage
 	meta    atomic.Pointer[objectMetadata]
 	headers [hitForms]atomic.Pointer[serializedHeader]
+	// wholeHits counts the fast-path responses that pin the whole object.
+	wholeHits atomic.Int32
 	// mayBeLoading is set for an object from disk, which is in the table before its chunks and its deferred purges are.
 	mayBeLoading atomic.Bool
 	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.
