@@ -5,6 +5,7 @@ import (
 	"bytes"
 	"net/http"
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -100,12 +101,13 @@ func isMPD(path string) bool {
 
 // serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
 func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
+	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ","))
 	r = r.Clone(r.Context())
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
 	}
 	c := &playlistTokenInjector{
-		ResponseWriter: rw, head: r.Method == http.MethodHead,
+		ResponseWriter: rw, head: r.Method == http.MethodHead, acceptsGzip: acceptsGzip,
 		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, token),
 	}
 	m.serve(c, r)
@@ -113,7 +115,7 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 }
 
 // maxFastRewrite is the size in bytes of the longest playlist that gets a token on the fast path, which holds the whole
-// result until it is sent.
+// result until it is sent. Only longer ones are compressed, since that blocks and is done for each viewer.
 const maxFastRewrite = 16 << 10
 
 // hitWithToken is serveWithToken for the fast path.
@@ -211,7 +213,24 @@ func (t tokenRewriter) appendTo(b, text []byte) []byte {
 			return withToken(uri, t.templates.name, t.grant.TokenFor(t.path, uri))
 		})...)
 	}
-	return t.templates.get(text, t.isMPD).appendTo(b, url.QueryEscape(token))
+	var clock []byte
+	if t.isMPD {
+		text, clock = cutClock(text)
+	}
+	return append(t.templates.get(text, t.isMPD).appendTo(b, url.QueryEscape(token)), clock...)
+}
+
+// mpdClock matches the end of an MPD that states the time of the request, as Weir's own do (ISO/IEC 23009-1 §5.8.5.7).
+var mpdClock = regexp.MustCompile(`^<UTCTiming schemeIdUri="[\w:]+" value="[\dTZ:.+-]+"/>\s*</MPD>\s*$`)
+
+// cutClock cuts off an mpdClock, which has no URI, so that the rest is the same for all viewers.
+func cutClock(mpd []byte) (rest, clock []byte) {
+	const maxClockSize = 256
+	tail := mpd[max(0, len(mpd)-maxClockSize):]
+	if i := bytes.LastIndex(tail, []byte("<UTCTiming")); i >= 0 && mpdClock.Match(tail[i:]) {
+		clock = tail[i:]
+	}
+	return mpd[:len(mpd)-len(clock)], clock
 }
 
 // A playlistTokenInjector is an http.ResponseWriter that buffers a playlist and adds a token to its URIs. Error
@@ -219,12 +238,13 @@ func (t tokenRewriter) appendTo(b, text []byte) []byte {
 type playlistTokenInjector struct {
 	http.ResponseWriter
 	tokenRewriter
-	head bool
+	head, acceptsGzip bool
 
 	wroteHeader, buffering bool
-	isGzip                 bool // the origin has compressed the body unasked, as a bucket does that stores it so
-	hasSpilled             bool // the header and a part of the body have been sent
+	coding                 string // an origin may compress the body unasked, as a bucket does that stores it so
+	hasSpilled             bool   // the header and a part of the body have been sent
 	buf                    []byte
+	compressor             *compressor // nil unless the result is compressed
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
@@ -238,11 +258,14 @@ func (i *playlistTokenInjector) WriteHeader(code int) {
 	}
 	i.wroteHeader = true
 	h := i.Header()
-	i.buffering = code == http.StatusOK && manifest.CanDecode(h.Get("Content-Encoding"))
-	i.isGzip = manifest.IsGzip(h.Get("Content-Encoding"))
+	i.coding = h.Get("Content-Encoding")
+	i.buffering = code == http.StatusOK && manifest.CanDecode(i.coding)
 	if !i.buffering {
 		i.ResponseWriter.WriteHeader(code)
 		return
+	}
+	if size, err := strconv.Atoi(h.Get("Content-Length")); err == nil && !i.head {
+		i.buf = make([]byte, 0, min(max(size, 0), i.bufferLimit(maxHLSBuffer)))
 	}
 	for _, name := range bodyHeaders {
 		h.Del(name)
@@ -258,7 +281,7 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 	if !i.wroteHeader {
 		i.WriteHeader(http.StatusOK)
 	}
-	needsWhole := i.isMPD || i.isGzip
+	needsWhole := i.isMPD || manifest.IsGzip(i.coding)
 	if i.buffering && needsWhole && len(i.buf)+len(b) > i.bufferLimit(maxMPDBuffer) {
 		i.buffering = false
 		i.Header().Add("Weir-Warning", "the MPD is too long to add the token to its URLs")
@@ -295,9 +318,34 @@ func (i *playlistTokenInjector) spill() error {
 	if n == 0 {
 		return bufio.ErrTooLong // the response is aborted
 	}
-	_, err := i.ResponseWriter.Write(i.appendTo(nil, i.buf[:n]))
+	_, err := i.ResponseWriter.Write(i.encode(i.buf[:n], false))
 	i.buf, i.hasSpilled = slices.Delete(i.buf, 0, n), true
 	return err
+}
+
+// encode returns the bytes to send for the next piece of the manifest.
+func (i *playlistTokenInjector) encode(piece []byte, isLast bool) []byte {
+	if !i.hasSpilled {
+		i.chooseCoding(!isLast || len(piece) > maxFastRewrite)
+	}
+	if i.compressor == nil {
+		return i.appendTo(nil, piece)
+	}
+	return i.compressor.add(i.tokenRewriter, piece, isLast)
+}
+
+// chooseCoding decides whether to compress the result, and sets the headers for that.
+func (i *playlistTokenInjector) chooseCoding(isLong bool) {
+	h := i.Header()
+	h.Del("Content-Encoding")
+	if !isLong || cachecontrol.Has(h, "no-transform") {
+		return
+	}
+	varyByEncoding(h)
+	if i.acceptsGzip {
+		h.Set("Content-Encoding", "gzip")
+		i.compressor = newCompressor()
+	}
 }
 
 // FlushError flushes the response unless it is being buffered. http.ResponseController calls it.
@@ -317,9 +365,8 @@ func (i *playlistTokenInjector) finish() {
 		limit = maxMPDBuffer
 	}
 	text := i.buf
-	if decoded, ok := manifest.DecodeUpTo(text, i.Header().Get("Content-Encoding"), i.bufferLimit(limit)); ok {
-		text = i.appendTo(nil, decoded)
-		i.Header().Del("Content-Encoding")
+	if decoded, ok := manifest.DecodeUpTo(text, i.coding, i.bufferLimit(limit)); ok {
+		text = i.encode(decoded, true)
 	}
 	if !i.hasSpilled {
 		i.Header().Set("Content-Length", strconv.Itoa(len(text)))

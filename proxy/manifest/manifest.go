@@ -64,6 +64,22 @@ func IsGzip(coding string) bool {
 	return strings.EqualFold(coding, "gzip") || strings.EqualFold(coding, "x-gzip")
 }
 
+// AcceptsGzip reports whether an Accept-Encoding header allows gzip (RFC 9110 §12.5.3).
+func AcceptsGzip(header string) (accepts bool) {
+	for member := range strings.SplitSeq(header, ",") {
+		coding, weight, hasWeight := strings.Cut(member, ";")
+		_, q, _ := strings.Cut(weight, "=")
+		allowed := !hasWeight || strings.Trim(q, "0. \t") != ""
+		switch coding = strings.TrimSpace(coding); {
+		case strings.EqualFold(coding, "gzip"):
+			return allowed
+		case coding == "*":
+			accepts = allowed
+		}
+	}
+	return accepts
+}
+
 // CanDecode reports whether Decode supports a Content-Encoding.
 func CanDecode(coding string) bool {
 	return coding == "" || strings.EqualFold(coding, "identity") || IsGzip(coding)

@@ -157,3 +157,16 @@ func FuzzSniffAndDecode(f *testing.F) {
 		}
 	})
 }
+
+func TestAcceptsGzip(t *testing.T) {
+	for header, want := range map[string]bool{
+		"": false, "identity": false, "br, zstd": false, "gzipped": false, "gzip;q=0": false, "gzip; q=0.000 ": false,
+		"*;q=0": false, "*, gzip;q=0": false, "gzip;q=0, *": false,
+		"gzip": true, "deflate, GZIP, br": true, "gzip;q=0.001": true, "gzip;q=1.0": true,
+		"*": true, "*;q=0,gzip": true,
+	} {
+		if got := AcceptsGzip(header); got != want {
+			t.Errorf("AcceptsGzip(%q) = %v, want %v", header, got, want)
+		}
+	}
+}

@@ -3,6 +3,7 @@
 package cache
 
 import (
+	"bytes"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
@@ -16,12 +17,14 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/manifest"
 	"weir/proxy/proxytest"
 )
 
@@ -60,7 +63,11 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 		want := oracle.do(t.Context(), method, target, headers...)
 		statuses[want.status]++
 		for name, e := range edges {
-			if got := e.do(t.Context(), method, target, headers...); summarize(got) != summarize(want) {
+			got := e.do(t.Context(), method, target, headers...)
+			if isLongWithToken(want) {
+				got = decoded(t, got)
+			}
+			if summarize(got) != summarize(want) {
 				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, summarize(got), summarize(want))
 			}
 		}
@@ -80,6 +87,23 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 			})
 		}
 	}
+}
+
+// isLongWithToken reports whether a is a playlist of over 16 KiB with tokens, which the release does not compress.
+func isLongWithToken(a response) bool {
+	return a.header["Content-Encoding"] == nil && bytes.Count(a.body, []byte("listed.ts?token=")) > 1000
+}
+
+// decoded returns a as it would be without gzip.
+func decoded(t *testing.T, a response) response {
+	text, ok := manifest.Decode(a.body, a.header.Get("Content-Encoding"))
+	if !ok || a.header.Get("Content-Length") != strconv.Itoa(len(a.body)) {
+		t.Fatalf("cannot decode %s", summarize(a))
+	}
+	a.body = text
+	a.header.Del("Content-Encoding")
+	a.header.Set("Content-Length", strconv.Itoa(len(text)))
+	return a
 }
 
 func (e *cacheEdge) cacheCounter(t *testing.T, name string) float64 {

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"weir/proxy/manifest"
 	"weir/splitter/hls"
 )
 
@@ -99,22 +100,6 @@ func startGzip(text []byte) []byte {
 	return b.Bytes()
 }
 
-// acceptsGzip reports whether an Accept-Encoding header allows gzip (RFC 9110 §12.5.3).
-func acceptsGzip(header string) (accepts bool) {
-	for member := range strings.SplitSeq(header, ",") {
-		coding, weight, hasWeight := strings.Cut(member, ";")
-		_, q, _ := strings.Cut(weight, "=")
-		allowed := !hasWeight || strings.Trim(q, "0. \t") != ""
-		switch coding = strings.TrimSpace(coding); {
-		case strings.EqualFold(coding, "gzip"):
-			return allowed
-		case coding == "*":
-			accepts = allowed
-		}
-	}
-	return accepts
-}
-
 // An encodedResponse is a response in the content coding that one request accepts.
 type encodedResponse struct {
 	hls.Response
@@ -133,7 +118,7 @@ func (c *gzipCache) encode(a *hls.Response, name, acceptEncoding string) encoded
 
 // encode compresses a version of the playlist if the Accept-Encoding header allows gzip.
 func (v *gzipPlaylistHistory) encode(a *hls.Response, acceptEncoding string) encodedResponse {
-	e := encodedResponse{Response: *a, varies: true, gzipped: acceptsGzip(acceptEncoding)}
+	e := encodedResponse{Response: *a, varies: true, gzipped: manifest.AcceptsGzip(acceptEncoding)}
 	if !e.gzipped {
 		return e
 	}

@@ -11,19 +11,6 @@ import (
 	"weir/splitter/hls"
 )
 
-func TestAcceptsGzip(t *testing.T) {
-	for header, want := range map[string]bool{
-		"": false, "identity": false, "br, zstd": false, "gzipped": false, "gzip;q=0": false, "gzip; q=0.000 ": false,
-		"*;q=0": false, "*, gzip;q=0": false, "gzip;q=0, *": false,
-		"gzip": true, "deflate, GZIP, br": true, "gzip;q=0.001": true, "gzip;q=1.0": true,
-		"*": true, "*;q=0,gzip": true,
-	} {
-		if got := acceptsGzip(header); got != want {
-			t.Errorf("acceptsGzip(%q) = %v, want %v", header, got, want)
-		}
-	}
-}
-
 // Each version of a playlist is compressed once, also while some players still get the previous one.
 func TestPlaylistIsCompressedOnce(t *testing.T) {
 	var c gzipCache
