@@ -29,7 +29,9 @@ type proxiedStreams struct {
 }
 
 func newProxiedStreams(x *manifest.Index) *proxiedStreams {
-	return &proxiedStreams{Index: x, declared: declaration.NewIndex(), seed: maphash.MakeSeed()}
+	declared := declaration.NewIndex()
+	declared.Parser = &x.Parser
+	return &proxiedStreams{Index: x, declared: declared, seed: maphash.MakeSeed()}
 }
 
 // isRepeated reports whether it has recently been called with the same arguments. Every compressed cache hit that

@@ -107,7 +107,7 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	if !ok {
 		return
 	}
-	t.playlist = media.Parse(t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
+	t.playlist = media.ParseWith(&t.c.streams.Parser, t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
 	if t.playlist == nil {
 		return
 	}
@@ -230,7 +230,7 @@ func (v *viewerRequest) parseUncached(res *http.Response) (*media.PlaylistSummar
 	v.c.streams.Add(v.req.URL.Path, text)
 	text = stripOwnHost(text, v.req.Host)
 	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
-	return media.Parse(name, media.Classify(v.req.URL.Path, res.Header), text), text
+	return media.ParseWith(&v.c.streams.Parser, name, media.Classify(v.req.URL.Path, res.Header), text), text
 }
 
 // stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under

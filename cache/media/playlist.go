@@ -47,13 +47,18 @@ type PlaylistSummary struct {
 
 // Parse parses the playlist or MPD that was served for path. It returns nil if body is not one.
 func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
+	return ParseWith(nil, path, c, body)
+}
+
+// ParseWith is Parse with a parser that may have read body already.
+func ParseWith(parser *playlist.Parser, path string, c FileClass, body []byte) *PlaylistSummary {
 	switch c {
 	case Multivariant, LivePlaylist, VODPlaylist:
-		if h, err := playlist.ReadHLS(body); err == nil {
+		if h, err := parser.ReadHLS(body); err == nil {
 			return fromHLS(path, h)
 		}
 	case LiveMPD, StaticMPD:
-		if d, err := playlist.ReadMPD(body); err == nil {
+		if d, err := parser.ReadMPD(body); err == nil {
 			m := fromMPD(path, d)
 			m.Chunked = bytes.Contains(body, []byte(`availabilityTimeComplete="false"`)) ||
 				bytes.Contains(body, []byte("availabilityTimeOffset="))
@@ -83,6 +88,7 @@ func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
 	}
 	for _, t := range d.Tracks {
 		t.Init, t.Template = r.resolveText(t.Init), r.resolveTemplate(t.Template)
+		t.Segments = slices.Clone(t.Segments) // d is shared
 		for i, uri := range t.Segments {
 			t.Segments[i] = r.resolveText(uri)
 		}
@@ -119,6 +125,7 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 		m.Class = VODPlaylist
 	}
 	m.setEpochSigns(h)
+	m.Segments = slices.Grow(m.Segments, len(h.Segments))
 	for _, s := range h.Segments {
 		var t keys.RequestTarget
 		if !s.Gap {
@@ -206,6 +213,9 @@ func (m *PlaylistSummary) hasSequenceNumbers() bool {
 type uriResolver struct {
 	base *url.URL
 	size int // bytes resolved so far
+
+	// The folder of the last URI that had a plain file name, as it is written and as it is resolved.
+	folder, resolvedFolder string
 }
 
 // maxResolved limits the total bytes of one playlist's URIs after they are resolved to absolute paths. Each path
@@ -219,6 +229,26 @@ func (r *uriResolver) resolve(uri string) keys.RequestTarget {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.RequestTarget{}
 	}
+	var t keys.RequestTarget
+	folder, file, query, isPlain := splitPlain(uri)
+	if isPlain && r.isKnownFolder(folder) {
+		t = keys.RequestTarget{Path: r.resolvedFolder + file, Query: query}
+	} else {
+		t = r.resolveReference(uri)
+		if resolved, ok := strings.CutSuffix(t.Path, file); ok && isPlain {
+			r.folder, r.resolvedFolder = folder, resolved
+		}
+	}
+	if t.Path == r.base.Path && t.Query == "" {
+		return keys.RequestTarget{}
+	}
+	r.size += len(t.Path) + len(t.Query)
+	t.Query = strings.Clone(t.Query) // a substring would keep the whole playlist in memory
+	return t
+}
+
+// resolveReference resolves any URI (RFC 3986 §5.2). That costs three times as much as parsing its segment's tags.
+func (r *uriResolver) resolveReference(uri string) keys.RequestTarget {
 	ref, err := url.Parse(keys.EscapeURI(uri))
 	if err != nil || ref.Scheme != "" || ref.Host != "" || ref.Opaque != "" || ref.User != nil {
 		return keys.RequestTarget{}
@@ -226,13 +256,42 @@ func (r *uriResolver) resolve(uri string) keys.RequestTarget {
 	ref.Fragment, ref.RawFragment = "", ""
 	u := r.base.ResolveReference(ref)
 	p, err := keys.NameFromURL(u)
-	if err != nil || p == r.base.Path && u.RawQuery == "" {
+	if err != nil {
 		return keys.RequestTarget{}
 	}
-	r.size += len(p) + len(u.RawQuery)
-	query := strings.Clone(u.RawQuery) // a substring would keep the whole playlist in memory
-	return keys.RequestTarget{Path: p, Query: query}
+	return keys.RequestTarget{Path: p, Query: u.RawQuery}
 }
+
+// maxPlainSize bounds a plain file name and its folder, so that together they never exceed the limit of a path.
+const maxPlainSize = 256
+
+func (r *uriResolver) isKnownFolder(folder string) bool {
+	return folder == r.folder && strings.HasSuffix(r.resolvedFolder, "/") && len(r.resolvedFolder) <= maxPlainSize
+}
+
+// splitPlain splits a URI. isPlain reports whether resolving it leaves the file name and the query as they are.
+func splitPlain(uri string) (folder, file, query string, isPlain bool) {
+	name, query, _ := strings.Cut(uri, "?")
+	slash := strings.LastIndexByte(name, '/')
+	folder, file = name[:slash+1], name[slash+1:]
+	if file == "" || file[0] == '.' || len(file) > maxPlainSize || strings.Contains(uri, "#") {
+		return "", "", "", false
+	}
+	for i := range len(file) {
+		if !isUnreserved[file[i]] {
+			return "", "", "", false
+		}
+	}
+	return folder, file, query, keys.EscapeURI(query) == query
+}
+
+// isUnreserved has the bytes that no URI escapes (RFC 3986 §2.3).
+var isUnreserved = func() (set [256]bool) {
+	for _, c := range "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-._~" {
+		set[c] = true
+	}
+	return set
+}()
 
 // resolveText is resolve with the result as a URI. It returns "" if that would be ambiguous.
 func (r *uriResolver) resolveText(uri string) string {

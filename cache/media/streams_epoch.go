@@ -39,6 +39,7 @@ func (m *PlaylistSummary) setEpochSigns(h *playlist.HLS) {
 	if h.Stored && h.Skipped == 0 {
 		m.Life = segmentChecksum(h)
 	}
+	m.Moments = slices.Grow(m.Moments, len(h.Segments))
 	discontinuity := int64(-1)
 	var next time.Time // a program date-time also dates the segments after it, up to a discontinuity
 	for i, s := range h.Segments {

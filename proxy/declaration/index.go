@@ -21,6 +21,9 @@ const (
 
 // An Index describes HTTP streams from samples of the manifests that their viewers get.
 type Index struct {
+	// Parser may have read a sample already. It may be nil, and must be set before the first use.
+	Parser *playlist.Parser
+
 	mu      sync.Mutex
 	streams simplelru.LRUCache[string, Stream]
 	sampled simplelru.LRUCache[string, time.Time] // by the path of the manifest
@@ -57,9 +60,9 @@ func (x *Index) EndSample() {
 // Add records the decoded manifest at path, which belongs to a stream.
 func (x *Index) Add(stream, path string, body []byte) {
 	path = strings.Clone(path) // do not pin the request in memory
-	if h, err := playlist.ReadHLS(body); err == nil {
+	if h, err := x.Parser.ReadHLS(body); err == nil {
 		x.update(stream, func(s *Stream) { s.addHLS(path, h) })
-	} else if d, err := playlist.ReadMPD(body); err == nil {
+	} else if d, err := x.Parser.ReadMPD(body); err == nil {
 		x.update(stream, func(s *Stream) { s.addMPD(path, d) })
 	}
 }

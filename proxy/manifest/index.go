@@ -62,6 +62,8 @@ type File struct {
 type Index struct {
 	// OnLink is called for each new Link that a manifest shows. It may be nil, and must be set before the first use.
 	OnLink func(Link)
+	// Parser is shared with the other readers of the manifests that are added.
+	Parser playlist.Parser
 
 	seed    maphash.Seed
 	renames atomic.Uint64

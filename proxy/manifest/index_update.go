@@ -32,7 +32,7 @@ func (x *Index) Add(name string, text []byte) {
 		l.session = sessionIn(name)
 	}
 	x.mu.Unlock()
-	if isKnown || len(name) > maxPath || !l.read(text) {
+	if isKnown || len(name) > maxPath || !l.read(&x.Parser, text) {
 		return
 	}
 	for _, link := range x.apply(&l) {

@@ -66,12 +66,12 @@ func versionOf(seed maphash.Seed, text []byte) (sum uint64) {
 }
 
 // read reports whether text is a playlist or an MPD.
-func (l *listing) read(text []byte) bool {
-	if h, err := playlist.ReadHLS(text); err == nil && h.Multivariant {
+func (l *listing) read(parser *playlist.Parser, text []byte) bool {
+	if h, err := parser.ReadHLS(text); err == nil && h.Multivariant {
 		l.readVariants(h.Variants[:min(len(h.Variants), maxEntries)])
 	} else if err == nil {
 		l.readSegments(h)
-	} else if d, err := playlist.ReadMPD(text); err == nil {
+	} else if d, err := parser.ReadMPD(text); err == nil {
 		l.readMPD(d)
 	} else {
 		return false
@@ -112,7 +112,7 @@ func (l *listing) readSegments(h *playlist.HLS) {
 	for _, init := range h.Inits {
 		l.add(pattern{before: l.resolve(init.URI)}, 0)
 	}
-	parts := append(h.Parts, playlist.PartialSegment{URI: h.Hint})
+	parts := append(slices.Clip(h.Parts), playlist.PartialSegment{URI: h.Hint})
 	l.addSeries(len(parts), func(i int) (string, time.Duration) { return parts[i].URI, h.PartTarget })
 	name := path.Base(TrimExt(l.path))
 	hasOtherName := func(s playlist.MediaSegment) bool { return !strings.HasPrefix(s.URI, name) }

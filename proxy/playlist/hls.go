@@ -167,7 +167,9 @@ func ReadHLSFrom(text []byte, query string, parent *HLS) (*HLS, error) {
 	if parent != nil {
 		r.imports = parent.exports
 	}
-	for line := range strings.Lines(string(normalizeText(text))) {
+	lines := string(normalizeText(text))
+	r.hls.Segments = slices.Grow(r.hls.Segments, strings.Count(lines, "\n#EXTINF:"))
+	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)
 		switch {
 		case line == "":

@@ -64,7 +64,8 @@ func (r *Request) tail() tail {
 // Follow records a playlist that viewers get, unless this edge has fetched it itself. This edge can then continue it if
 // the other one fails during a move.
 func (r *Request) Follow(response *http.Response, text []byte) {
-	res, e := Response{response, cmp.Or(r.MovedTo(), unknownOrigin), parse(text)}, r.tail()
+	res := Response{response, cmp.Or(r.MovedTo(), unknownOrigin), parse(&r.tracker.cfg.Streams.Parser, text)}
+	e := r.tail()
 	isNew := e.Origin == "" || res.Manifest.position.Next > e.Last.Sequence+1
 	if isNew && res.isCompared() && !r.IsOutdated(res) {
 		age, _ := cachecontrol.FileAge(res.Header)
@@ -212,7 +213,7 @@ func (r *Request) apply(offset renumber.Offset, m *Manifest) *Manifest {
 		t.cfg.Log.Info("playlist continues at another origin", zap.String("path", r.path),
 			zap.String("origin", offset.Origin), zap.Uint64("sequence", offset.To.Sequence))
 	}
-	result := parse(offset.Apply(m.text, m.hls))
+	result := parse(&r.tracker.cfg.Streams.Parser, offset.Apply(m.text, m.hls))
 	result.continuity, result.changedAt = renumbered, m.changedAt
 	return result
 }

@@ -35,9 +35,9 @@ type Manifest struct {
 }
 
 // parse returns the manifest with the given text.
-func parse(text []byte) *Manifest {
+func parse(parser *playlist.Parser, text []byte) *Manifest {
 	m := &Manifest{text: text}
-	if h, err := playlist.ReadHLS(text); err == nil {
+	if h, err := parser.ReadHLS(text); err == nil {
 		m.position, m.hasPosition = manifest.PositionOfHLS(h)
 		if len(h.Segments) > 0 {
 			m.last = h.Segments[len(h.Segments)-1].URI
@@ -50,7 +50,7 @@ func parse(text []byte) *Manifest {
 	if !bytes.Contains(text, []byte("dynamic")) { // parsing XML is expensive, and a static MPD may be long
 		m.position = manifest.Position{IsDASH: true, IsEnded: true}
 		m.hasPosition = bytes.Contains(text, []byte("<MPD"))
-	} else if d, err := playlist.ReadMPD(text); err == nil {
+	} else if d, err := parser.ReadMPD(text); err == nil {
 		m.position, m.hasPosition = manifest.PositionOfDASH(d)
 	}
 	return m

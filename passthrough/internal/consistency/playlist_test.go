@@ -13,7 +13,7 @@ func TestScanPlaylist(t *testing.T) {
 	f := func(text string, want manifest.Position, ok bool) {
 		t.Helper()
 		text = strings.ReplaceAll(text, "|", "\n")
-		if m := parse([]byte(text)); m.hasPosition != ok || ok && m.position != want {
+		if m := parse(nil, []byte(text)); m.hasPosition != ok || ok && m.position != want {
 			t.Errorf("%q is at %+v, %v, want %+v, %v", text, m.position, m.hasPosition, want, ok)
 		}
 	}
@@ -76,7 +76,7 @@ func FuzzScanPlaylist(f *testing.F) {
 	f.Add([]byte("\ufeff#EXTM3U\r\n#EXT-X-TARGETDURATION:6\r\n#EXT-X-SKIP:SKIPPED-SEGMENTS=3\r\na\r\n#EXT-X-ENDLIST"))
 	f.Add([]byte("#EXTM3U\n#EXT-X-STREAM-INF:\n"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		m := parse(text)
+		m := parse(nil, text)
 		p := m.position
 		if !m.hasPosition || p.IsDASH {
 			return
@@ -84,7 +84,7 @@ func FuzzScanPlaylist(f *testing.F) {
 		if p.Next < p.First || p.Target < 0 || p.Target > time.Minute {
 			t.Errorf("%q is read as %+v", text, p)
 		}
-		more := parse(append(append([]byte{}, text...), "\n#EXTINF:2,\nmore.ts\n"...))
+		more := parse(nil, append(append([]byte{}, text...), "\n#EXTINF:2,\nmore.ts\n"...))
 		if !more.hasPosition || !p.IsBefore(more.position) || more.position.Next != p.Next+1 {
 			t.Errorf("%q is read as %+v, and with one more as %+v", text, p, more.position)
 		}
@@ -99,7 +99,7 @@ func BenchmarkScanPlaylist(b *testing.B) {
 			b.SetBytes(int64(len(text)))
 			b.ReportAllocs()
 			for b.Loop() {
-				if !parse(text).hasPosition {
+				if !parse(nil, text).hasPosition {
 					b.Fatal("not scanned")
 				}
 			}

@@ -96,7 +96,7 @@ func (r *Request) Parse(res Response, text []byte) *Manifest {
 	if text == nil || !r.IsManifest() {
 		return nil
 	}
-	res.Manifest = parse(text)
+	res.Manifest = parse(&r.tracker.cfg.Streams.Parser, text)
 	if !res.isCompared() {
 		res.Manifest.hls = nil
 	}

@@ -71,7 +71,7 @@ func TestPlaylistCacheIsBounded(t *testing.T) {
 
 // A playlist references a file only by its exact name, not by a similar one.
 func TestPlaylistReferences(t *testing.T) {
-	l := &cachedPlaylist{Manifest: parse([]byte(
+	l := &cachedPlaylist{Manifest: parse(nil, []byte(
 		"#EXTM3U\n#EXT-X-MAP:URI=\"init.mp4\"\n#EXTINF:2,\nseg17.ts\n#EXTINF:2,\r\nhttp://cdn/x/seg18.ts?t=1\r\n"))}
 	for name, want := range map[string]bool{
 		"seg17.ts": true, "seg18.ts": true, "init.mp4": true, "7.ts": false, ".ts": false, "seg1": false,

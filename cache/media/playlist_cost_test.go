@@ -1,0 +1,71 @@
+package media
+
+import (
+	"fmt"
+	"reflect"
+	"testing"
+	"time"
+
+	"weir/cache/keys"
+	"weir/proxy/manifest"
+	"weir/proxy/playlist"
+)
+
+// Reusing the folder of the previous URI never changes a result.
+func FuzzResolveAfterNeighbor(f *testing.F) {
+	folders := []string{"", "c/", "../", "/", "//", "//h/", "a%2f/", "%61/", "a:b/", "a#/", "{$a}/", ";/"}
+	files := []string{"2.ts", "b.m3u8", "b", "..", "", "2?a=/b&c", "2?", "2?a b", "2#a", "2?#", "a:b"}
+	for _, base := range []string{"/a/b.m3u8", "/a b/é/c", "%/%61/b", "%/a%2Fb/c.m3u8"} {
+		for _, folder := range folders {
+			for _, file := range files {
+				f.Add(base, folder+"1.ts", folder+file)
+			}
+		}
+	}
+	f.Fuzz(func(t *testing.T, base, previous, uri string) {
+		r, fresh := &uriResolver{base: keys.BaseOf(base)}, &uriResolver{base: keys.BaseOf(base)}
+		r.resolve(previous)
+		if got, want := r.resolve(uri), fresh.resolve(uri); got != want {
+			t.Errorf("in %q, %q after %q is %q, want %q", base, uri, previous, got, want)
+		}
+	})
+}
+
+// Two MPDs with the same text share one result of the parser, which their summaries leave as it is.
+func TestSummariesLeaveSharedResult(t *testing.T) {
+	text := []byte(`<MPD><Period><AdaptationSet><Representation id="1"><SegmentList>` +
+		`<SegmentURL media="1.m4s"/></SegmentList></Representation></AdaptationSet></Period></MPD>`)
+	var p playlist.Parser
+	for _, path := range []string{"/a/m.mpd", "/b/m.mpd"} {
+		got, want := ParseWith(&p, path, StaticMPD, text), Parse(path, StaticMPD, text)
+		if len(want.Tracks[0].Segments) != 1 || !reflect.DeepEqual(got, want) {
+			t.Errorf("%s has %+v, want %+v", path, got.Tracks, want.Tracks)
+		}
+	}
+}
+
+// BenchmarkPlaylistVersion measures what the index and the cache spend on a new version of a DVR window.
+func BenchmarkPlaylistVersion(b *testing.B) {
+	const path = "/live/video/index.m3u8"
+	for _, segments := range []int{3600, 18_000} {
+		b.Run(fmt.Sprint(segments), func(b *testing.B) {
+			index, tracker := manifest.NewIndex(), NewStreamTracker(1, 1<<30)
+			start, first := time.Unix(1.7e9, 0).UTC(), 0
+			timeOf := func(n int) time.Time { return start.Add(time.Duration(n) * 2 * time.Second) }
+			b.ReportAllocs()
+			for b.Loop() {
+				b.StopTimer()
+				first++
+				text := fmt.Appendf(nil, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+				for n := first; n < first+segments; n++ {
+					text = timeOf(n).AppendFormat(append(text, "#EXT-X-PROGRAM-DATE-TIME:"...), time.RFC3339)
+					text = fmt.Appendf(text, "\n#EXTINF:2.000,\nseg-%d.m4s\n", n)
+				}
+				b.StartTimer()
+				index.Add(path, text)
+				tracker.Update(path, ParseWith(&index.Parser, path, LivePlaylist, text), timeOf(first))
+			}
+			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*segments), "ns/segment")
+		})
+	}
+}
