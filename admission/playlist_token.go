@@ -11,7 +11,10 @@ import (
 	"strings"
 	"sync"
 
+	"golang.org/x/net/http/httpguts"
+
 	"weir/admission/credentials"
+	"weir/admission/internal/deflate"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/manifest"
@@ -99,6 +102,9 @@ func isMPD(path string) bool {
 	return strings.HasSuffix(strings.ToLower(path), ".mpd") || manifesturi.IsPatch(path, "")
 }
 
+// manifestBuffers holds the *[]byte for a manifest before it is compressed, with or without its tokens.
+var manifestBuffers = sync.Pool{New: func() any { return new([]byte) }}
+
 // serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
 func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
 	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ","))
@@ -106,16 +112,19 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
 	}
+	buf := manifestBuffers.Get().(*[]byte)
 	c := &playlistTokenInjector{
 		ResponseWriter: rw, head: r.Method == http.MethodHead, acceptsGzip: acceptsGzip,
-		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, token),
+		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, token), buf: (*buf)[:0],
 	}
 	m.serve(c, r)
 	c.finish()
+	*buf = c.buf
+	manifestBuffers.Put(buf)
 }
 
 // maxFastRewrite is the size in bytes of the longest playlist that gets a token on the fast path, which holds the whole
-// result until it is sent. Only longer ones are compressed, since that blocks and is done for each viewer.
+// result until it is sent. Only longer ones are compressed, since that is done for each viewer.
 const maxFastRewrite = 16 << 10
 
 // hitWithToken is serveWithToken for the fast path.
@@ -244,7 +253,7 @@ type playlistTokenInjector struct {
 	coding                 string // an origin may compress the body unasked, as a bucket does that stores it so
 	hasSpilled             bool   // the header and a part of the body have been sent
 	buf                    []byte
-	compressor             *compressor // nil unless the result is compressed
+	gzip                   *deflate.Stream // nil unless the result is compressed
 }
 
 // Unwrap lets http.ResponseController reach the underlying writer.
@@ -264,9 +273,6 @@ func (i *playlistTokenInjector) WriteHeader(code int) {
 		i.ResponseWriter.WriteHeader(code)
 		return
 	}
-	if size, err := strconv.Atoi(h.Get("Content-Length")); err == nil && !i.head {
-		i.buf = make([]byte, 0, min(max(size, 0), i.bufferLimit(maxHLSBuffer)))
-	}
 	for _, name := range bodyHeaders {
 		h.Del(name)
 	}
@@ -285,7 +291,7 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 	if i.buffering && needsWhole && len(i.buf)+len(b) > i.bufferLimit(maxMPDBuffer) {
 		i.buffering = false
 		i.Header().Add("Weir-Warning", "the MPD is too long to add the token to its URLs")
-		if _, err := i.ResponseWriter.Write(i.buf); err != nil {
+		if _, err := i.ResponseWriter.Write(i.takeBuffer()); err != nil {
 			return 0, err
 		}
 	}
@@ -302,6 +308,12 @@ func (i *playlistTokenInjector) Write(b []byte) (int, error) {
 		i.buf = append(i.buf, piece...)
 	}
 	return len(b), nil
+}
+
+// takeBuffer returns i.buf for writing, and keeps it out of the pool: HTTP/2 may still read it after a failed write.
+func (i *playlistTokenInjector) takeBuffer() (b []byte) {
+	b, i.buf = i.buf, nil
+	return b
 }
 
 // bufferLimit lowers the size of the buffer for a long token, which the output repeats for every URI.
@@ -328,10 +340,13 @@ func (i *playlistTokenInjector) encode(piece []byte, isLast bool) []byte {
 	if !i.hasSpilled {
 		i.chooseCoding(!isLast || len(piece) > maxFastRewrite)
 	}
-	if i.compressor == nil {
+	if i.gzip == nil {
 		return i.appendTo(nil, piece)
 	}
-	return i.compressor.add(i.tokenRewriter, piece, isLast)
+	text := manifestBuffers.Get().(*[]byte)
+	defer manifestBuffers.Put(text)
+	*text = i.appendTo((*text)[:0], piece)
+	return i.gzip.Append(make([]byte, 0, len(piece)/8), *text, isLast)
 }
 
 // chooseCoding decides whether to compress the result, and sets the headers for that.
@@ -341,10 +356,12 @@ func (i *playlistTokenInjector) chooseCoding(isLong bool) {
 	if !isLong || cachecontrol.Has(h, "no-transform") {
 		return
 	}
-	varyByEncoding(h)
+	if !httpguts.HeaderValuesContainsToken(h["Vary"], "Accept-Encoding") {
+		h["Vary"] = append(slices.Clip(h["Vary"]), "Accept-Encoding") // a cached object may share the slice
+	}
 	if i.acceptsGzip {
 		h.Set("Content-Encoding", "gzip")
-		i.compressor = newCompressor()
+		i.gzip = new(deflate.Stream)
 	}
 }
 
@@ -364,9 +381,11 @@ func (i *playlistTokenInjector) finish() {
 	if i.isMPD {
 		limit = maxMPDBuffer
 	}
-	text := i.buf
-	if decoded, ok := manifest.DecodeUpTo(text, i.coding, i.bufferLimit(limit)); ok {
-		text = i.encode(decoded, true)
+	text, ok := manifest.DecodeUpTo(i.buf, i.coding, i.bufferLimit(limit))
+	if ok {
+		text = i.encode(text, true)
+	} else {
+		text = i.takeBuffer()
 	}
 	if !i.hasSpilled {
 		i.Header().Set("Content-Length", strconv.Itoa(len(text)))

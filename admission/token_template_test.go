@@ -19,7 +19,8 @@ func FuzzTokenTemplate(f *testing.F) {
 	f.Add([]byte{}, "x.y")
 	c := newTemplateCache("token")
 	f.Fuzz(func(t *testing.T, text []byte, token string) {
-		for isMPD, addToken := range map[bool]func([]byte, string, string) []byte{false: addTokenToHLS, true: addTokenToMPD} {
+		formats := map[bool]func([]byte, string, string) []byte{false: addTokenToHLS, true: addTokenToMPD}
+		for isMPD, addToken := range formats {
 			got, want := c.get(text, isMPD).appendTo(nil, url.QueryEscape(token)), addToken(text, "token", token)
 			if !bytes.Equal(got, want) {
 				t.Errorf("%q became %q, want %q", text, got, want)

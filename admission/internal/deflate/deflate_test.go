@@ -1,0 +1,102 @@
+package deflate
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"io"
+	"math/rand/v2"
+	"testing"
+	"time"
+)
+
+func randomBytes(n int) []byte {
+	b := make([]byte, n)
+	rand.NewChaCha8([32]byte{}).Read(b)
+	return b
+}
+
+// signedPlaylist returns two hours of segments with a token.
+func signedPlaylist() (b []byte) {
+	token := randomBytes(52)
+	for n := range 3600 {
+		b = time.Unix(1.8e9+int64(2*n), 0).UTC().AppendFormat(append(b, "#EXT-X-PROGRAM-DATE-TIME:"...), time.RFC3339)
+		b = fmt.Appendf(b, "\n#EXTINF:2.000,\nseg-%d.m4s?token=%x\n", n, token)
+	}
+	return b
+}
+
+// roundTrip checks that package gzip decodes the stream of the pieces, and returns its size.
+func roundTrip(t *testing.T, pieces ...[]byte) int {
+	t.Helper()
+	var s Stream
+	var stream []byte
+	for i, piece := range pieces {
+		stream = s.Append(stream, piece, i == len(pieces)-1)
+	}
+	z, err := gzip.NewReader(bytes.NewReader(stream))
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := bytes.Join(pieces, nil)
+	if got, err := io.ReadAll(z); err != nil || !bytes.Equal(got, want) {
+		t.Fatalf("%d bytes decode to %d: %v", len(want), len(got), err)
+	}
+	return len(stream)
+}
+
+func FuzzAppend(f *testing.F) {
+	f.Add([]byte{}, []byte{})
+	f.Add([]byte("a"), []byte("aaaaaaaaaaaaaaaaaaaaab"))
+	f.Add(randomBytes(5000), []byte("abcdabcdabc"))
+	f.Fuzz(func(t *testing.T, first, second []byte) { roundTrip(t, first, second) })
+}
+
+func TestEveryLength(t *testing.T) {
+	for length := range 3 * maxMatch {
+		roundTrip(t, bytes.Repeat([]byte{0xff}, length))
+	}
+}
+
+// Each distance code is tried at both of its ends, and so is the end of the window.
+func TestEveryDistanceCode(t *testing.T) {
+	word := randomBytes(100)
+	for power := 1; power <= maxDistance; power *= 2 {
+		for _, distance := range []int{power, power + 1, power * 3 / 2, power*3/2 + 1} {
+			period := append(bytes.Clone(word), make([]byte, distance)...)[:distance]
+			once, again := roundTrip(t, period), roundTrip(t, bytes.Repeat(period, 1+len(word))[:distance+len(word)])
+			if isMatched := again < once+len(word)/2; isMatched != (distance <= maxDistance) {
+				t.Errorf("at a distance of %d, a repetition takes %d bytes", distance, again-once)
+			}
+		}
+	}
+}
+
+func TestSignedPlaylistShrinks(t *testing.T) {
+	text := signedPlaylist()
+	if size := roundTrip(t, text); size > len(text)/15 {
+		t.Errorf("%d bytes become %d", len(text), size)
+	}
+}
+
+func BenchmarkAppend(b *testing.B) {
+	text := signedPlaylist()
+	b.Run("deflate", func(b *testing.B) {
+		var out []byte
+		for b.Loop() {
+			out = new(Stream).Append(out[:0], text, true)
+		}
+		b.ReportMetric(float64(len(out)), "bytes")
+	})
+	b.Run("gzip.BestSpeed", func(b *testing.B) {
+		var out bytes.Buffer
+		z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed)
+		for b.Loop() {
+			out.Reset()
+			z.Reset(&out)
+			z.Write(text)
+			z.Close()
+		}
+		b.ReportMetric(float64(out.Len()), "bytes")
+	})
+}
