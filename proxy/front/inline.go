@@ -53,8 +53,8 @@ func (r *fastPathRequest) allFields() http.Header {
 }
 
 // A disconnectWatcher cancels an inline request when the client closes the connection. It has to read for that, which
-// takes a goroutine. Most requests end before it starts: its timer is set at most once per disconnectDelay, and is
-// never stopped.
+// takes a goroutine. Most requests end before it starts. They stop its timer, which would otherwise wake an idle
+// process once more for each.
 type disconnectWatcher struct {
 	c      *fastPathConn
 	cancel context.CancelFunc // of c.requestCtx
@@ -110,6 +110,7 @@ func (w *disconnectWatcher) end() {
 	w.mu.Lock()
 	reading := w.reading
 	w.isBusy, w.reading = false, nil
+	w.isArmed = w.isArmed && !w.timer.Stop()
 	w.mu.Unlock()
 	if reading != nil {
 		w.c.SetReadDeadline(time.Unix(1, 0)) //nolint:errcheck // a closed connection ends the read too
