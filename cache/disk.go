@@ -115,12 +115,12 @@ func (c *Cache) onDiskEvict(r store.MetadataRecord, n int) {
 const maxUnloadChecks = 1 << 14
 
 // loadedLimit returns how many idle objects on disk may keep their metadata in memory. At about 2 KiB each, they take
-// up to a 64th of the size of the RAM tier.
+// up to a 64th of the size of the RAM tier, or 8 MiB if that is more.
 func (o *Options) loadedLimit() int {
 	if o.maxLoaded > 0 {
 		return o.maxLoaded
 	}
-	return max(int(o.Memory)/64/2048, 1024)
+	return max(int(o.Memory)/64/2048, 4096)
 }
 
 // loadStubs reads back into memory the metadata of objects that are only on disk, for the key id and keys that differ

@@ -58,6 +58,18 @@ func TestStubsAreServed(t *testing.T) {
 	}
 }
 
+// A small RAM tier keeps the metadata of a small library, so that a disk hit does not have to read it again.
+func TestSmallLibraryStaysLoaded(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	populateDisk(t, dir, 1500)
+	r := startCacheWithStubs(t, dir, http.NotFound, func(o *Options) { o.Memory, o.maxLoaded = 32<<20, 0 })
+	r.store.unloadIdle(time.Now().Add(time.Hour))
+	if stubs := r.store.tiers.Disk.NumStubs(); stubs != 0 {
+		t.Errorf("%d objects are stubs", stubs)
+	}
+}
+
 // unloadAll unloads every object on disk, as if it had been idle for an hour.
 func (r *testCache) unloadAll() {
 	r.emptyRAM()
