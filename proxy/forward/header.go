@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"maps"
 	"net/http"
 	"net/textproto"
 	"slices"
@@ -10,10 +9,14 @@ import (
 	"golang.org/x/net/http/httpguts"
 )
 
-// hopByHop lists the headers that are hop-by-hop even if Connection does not name them (RFC 9110 §7.6.1).
-var hopByHop = []string{
-	"Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
-	"Http2-Settings", "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization",
+// isHopByHop reports whether a header is hop-by-hop even if Connection does not name it (RFC 9110 §7.6.1).
+func isHopByHop(name string) bool {
+	switch name {
+	case "Connection", "Proxy-Connection", "Keep-Alive", "Te", "Trailer", "Transfer-Encoding", "Upgrade",
+		"Http2-Settings", "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization":
+		return true
+	}
+	return false
 }
 
 // endToEnd lists the headers that are forwarded even if a client names them in Connection, which RFC 9110 §7.6.1
@@ -24,29 +27,28 @@ var endToEnd = []string{
 	"Last-Modified", "Location", "Range", "Set-Cookie", "Vary", "Via",
 }
 
-// removeHopByHop removes the hop-by-hop headers, except for "TE: trailers" and a permitted upgrade.
-func removeHopByHop(h http.Header) {
-	upgrade := upgradeOf(h)
-	for _, line := range h["Connection"] {
+// removeNamed removes the headers that the lines of a Connection header name.
+func removeNamed(h http.Header, connection []string) {
+	for _, line := range connection {
 		for name := range strings.SplitSeq(line, ",") {
-			if name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name)); isDroppable(name) {
+			name = textproto.CanonicalMIMEHeaderKey(textproto.TrimString(name))
+			if isDroppable(name) {
 				delete(h, name)
 			}
 		}
 	}
-	trailers := httpguts.HeaderValuesContainsToken(h["Te"], "trailers")
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return slices.Contains(hopByHop, name) })
-	if trailers {
-		h["Te"] = []string{"trailers"}
-	}
-	if upgrade != "" {
-		h["Connection"], h["Upgrade"] = []string{"Upgrade"}, []string{upgrade}
-	}
 }
 
 func isDroppable(name string) bool {
-	return !slices.Contains(endToEnd, name) && !slices.Contains(hopByHop, name) &&
+	return !isHopByHop(name) && !slices.Contains(endToEnd, name) &&
 		!strings.HasPrefix(name, "Content-") && !strings.HasPrefix(name, "If-")
+}
+
+// setUpgrade sets the headers for the result of upgradeOf.
+func setUpgrade(h http.Header, protocol string) {
+	if protocol != "" {
+		h["Connection"], h["Upgrade"] = []string{"Upgrade"}, []string{protocol}
+	}
 }
 
 // upgradeOf returns the protocol that a message upgrades to, or "". It ignores upgrades to HTTP or TLS, as RFC 9110

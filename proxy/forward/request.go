@@ -1,10 +1,12 @@
 package forward
 
 import (
-	"maps"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
+
+	"golang.org/x/net/http/httpguts"
 
 	"weir/proxy"
 	"weir/proxy/outcome"
@@ -28,12 +30,23 @@ func Request(req *http.Request, id string) *http.Request {
 
 // RequestHeader returns the headers that Request would send, without those that identify the viewer.
 func RequestHeader(req *http.Request, id string) http.Header {
-	h := req.Header.Clone()
-	if h == nil {
-		h = http.Header{}
+	h := make(http.Header, len(req.Header)+len(forwardedNames))
+	all := make([]string, 0, len(req.Header)) // one allocation for the values, unless a name has several
+	for name, values := range req.Header {
+		switch {
+		case isHopByHop(name), isProxyHeader(name):
+			continue
+		case values != nil: // nil suppresses a default
+			all = append(all, values...)
+			values = slices.Clip(all[len(all)-len(values):])
+		}
+		h[name] = values
 	}
-	removeHopByHop(h)
-	maps.DeleteFunc(h, func(name string, _ []string) bool { return isProxyHeader(name) })
+	removeNamed(h, req.Header["Connection"])
+	if httpguts.HeaderValuesContainsToken(req.Header["Te"], "trailers") {
+		h["Te"] = []string{"trailers"}
+	}
+	setUpgrade(h, upgradeOf(req.Header))
 	addVia(h, req.ProtoMajor, req.ProtoMinor, id)
 	return h
 }
@@ -43,6 +56,9 @@ func RequestHeader(req *http.Request, id string) http.Header {
 func isProxyHeader(name string) bool {
 	if name == "" || !strings.Contains("XxFfWw", name[:1]) { // the common case
 		return false
+	}
+	if slices.Contains(forwardedNames[:], name) { // as a proxy in front spells them
+		return true
 	}
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 	switch name {

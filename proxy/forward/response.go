@@ -1,6 +1,7 @@
 package forward
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -12,12 +13,13 @@ func Response(res *http.Response, id string) {
 	if res.Header == nil {
 		res.Header = http.Header{}
 	}
-	removeHopByHop(res.Header)
-	delete(res.Header, "Te")
-	if res.StatusCode != http.StatusSwitchingProtocols {
-		delete(res.Header, "Connection") // an upgrade offer is hop-by-hop
-		delete(res.Header, "Upgrade")
+	upgrade := ""
+	if res.StatusCode == http.StatusSwitchingProtocols { // a mere offer is hop-by-hop
+		upgrade = upgradeOf(res.Header)
 	}
+	removeNamed(res.Header, res.Header["Connection"])
+	maps.DeleteFunc(res.Header, func(name string, _ []string) bool { return isHopByHop(name) })
+	setUpgrade(res.Header, upgrade)
 	addVia(res.Header, res.ProtoMajor, res.ProtoMinor, id)
 }
 
