@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -174,9 +175,39 @@ func (b *Body) ReadToPipe(p *tcp.Pipe) (int, error) {
 // Peek returns the next n bytes, or fewer at the end of the body, and leaves them unread. If timeout is not zero, a
 // read that blocks for that long fails with ErrStalled.
 func (b *Body) Peek(n int, timeout time.Duration) ([]byte, error) {
-	text, err := io.ReadAll(io.LimitReader(timeoutReader{b, timeout}, int64(n)))
-	b.ReadCloser = prefixedBody{io.MultiReader(bytes.NewReader(text), b.ReadCloser), b.ReadCloser}
-	return text, err
+	p, ok := b.ReadCloser.(*prefixedBody)
+	if !ok {
+		p = &prefixedBody{ReadCloser: b.ReadCloser}
+		b.ReadCloser = p
+	}
+	var err error
+	for len(p.ahead) < n && !p.isWhole && err == nil {
+		err = b.readAhead(p, n, timeout)
+	}
+	return slices.Clip(p.ahead[:min(n, len(p.ahead))]), err
+}
+
+// readAhead reads once into p, up to its nth byte. It takes more of a body that has arrived whole, since that cannot
+// block.
+func (b *Body) readAhead(p *prefixedBody, n int, timeout time.Duration) error {
+	const minRoom = 512
+	p.ahead = slices.Grow(p.ahead, minRoom)
+	room := p.ahead[len(p.ahead):cap(p.ahead)]
+	if !forward.IsBuffered(p.ReadCloser) {
+		room = room[:min(len(room), n-len(p.ahead))]
+		if timeout > 0 {
+			defer time.AfterFunc(timeout, b.TimeOut).Stop()
+		}
+	}
+	began := b.beforeRead()
+	k, err := p.ReadCloser.Read(room)
+	p.ahead = p.ahead[:len(p.ahead)+k]
+	err = b.afterRead(began, err)
+	if err == io.EOF {
+		p.isWhole = true
+		return nil
+	}
+	return err
 }
 
 // Replace sets the content of a body that Peek has read to its end.
@@ -212,21 +243,22 @@ func (bufferedBody) IsBuffered() bool { return true }
 
 // A prefixedBody is a response body that first replays bytes that were read ahead.
 type prefixedBody struct {
-	io.Reader
-	io.Closer
+	io.ReadCloser
+	ahead   []byte
+	isWhole bool // ahead reaches the end of the body
 }
 
-// A timeoutReader aborts its request when a single read takes too long.
-type timeoutReader struct {
-	body    *Body
-	timeout time.Duration // 0 disables it
-}
-
-func (r timeoutReader) Read(p []byte) (int, error) {
-	if r.timeout > 0 {
-		defer time.AfterFunc(r.timeout, r.body.TimeOut).Stop()
+func (b *prefixedBody) Read(p []byte) (int, error) {
+	if len(b.ahead) == 0 && b.isWhole {
+		return 0, io.EOF
 	}
-	return r.body.Read(p)
+	if len(b.ahead) == 0 {
+		b.ahead = nil
+		return b.ReadCloser.Read(p)
+	}
+	n := copy(p, b.ahead)
+	b.ahead = b.ahead[n:]
+	return n, nil
 }
 
 func (b *Body) beforeRead() (began time.Time) {
