@@ -61,6 +61,48 @@ func TestDiscoveredJoinStatic(t *testing.T) {
 	}
 }
 
+// A lone origin needs no sticky key. Once a second one is discovered or configured, each stream stays at one of them.
+func TestStreamsStickAfterSecondOriginIsAdded(t *testing.T) {
+	start := func(name string) string {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Server", name)
+		}))
+		t.Cleanup(s.Close)
+		return s.URL
+	}
+	first, second := start("first"), start("second")
+	for way, add := range map[string]func(*Balancer){
+		"discovery": func(b *Balancer) {
+			b.Discover([]report.DiscoveredOrigin{{Node: "agent", URL: second, Weight: 1}})
+		},
+		"reload": func(b *Balancer) {
+			proxytest.Must(t, b.Configure(parse(t, "-origin="+first, "-origin="+second, roundRobinFlag)))
+		},
+	} {
+		b := balancer(t, "-origin="+first, roundRobinFlag)
+		serverOf := func(stream, segment int) string {
+			req, _ := http.NewRequestWithContext(t.Context(), "GET", fmt.Sprintf("/%d/seg%d.ts", stream, segment), nil)
+			res, err := b.RoundTrip(req)
+			proxytest.Must(t, err)
+			res.Body.Close()
+			return res.Header.Get("Server")
+		}
+		serverOf(0, 0)
+		add(b)
+		used := map[string]bool{}
+		for stream := range 40 {
+			server := serverOf(stream, 1)
+			used[server] = true
+			if next := serverOf(stream, 2); next != server {
+				t.Errorf("%s: stream %d moves from %s to %s", way, stream, server, next)
+			}
+		}
+		if len(used) != 2 {
+			t.Errorf("%s: all streams are at %v", way, used)
+		}
+	}
+}
+
 // Without any -origin, discovered origins serve the paths that they announce.
 func TestDiscoveredAlone(t *testing.T) {
 	live, _ := proxytest.Listen(t, "127.0.0.1")

@@ -118,9 +118,7 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 // askServers is route without the folders.
 func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
 	hr, req := rr.router, rr.req
-	q := selectionCriteria{
-		protocol: httpProtocol, path: path, stickyKey: hr.streams.StreamKey(req.URL.Path), origin: req.URL.Host,
-	}
+	q := selectionCriteria{protocol: httpProtocol, path: path, origin: req.URL.Host}
 	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
 		q.headroom = prefetchHeadroom
 	}
@@ -132,6 +130,9 @@ func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
 	}
 	mirrors, size := hr.table.mirrorPool(q)
 	attempts.SetOrigins(size)
+	if mirrors != nil || q.origin != "" { // a host may have several addresses
+		q.stickyKey = hr.streams.StreamKey(req.URL.Path)
+	}
 	if mirrors != nil {
 		rr.useMirrors(mirrors, &q, hr.clientOf(req))
 	}
