@@ -47,16 +47,15 @@ func (v *viewerRequest) countFetch() {
 		HasSessions: v.c.sharing.HasSessions(v.key, v.req.URL.Path),
 	}
 	_, keyed, _ := strings.Cut(v.key.ID, "?")
-	isFirstFill := v.status.stored && (v.status.fwd == "uri-miss" || v.status.fwd == "partial")
+	isFirstFill := v.status.stored && (v.status.fwd == uriMiss || v.status.fwd == "partial")
 	if isFirstFill && !f.HasSessions && !sharing.MayHaveCredential(keyed) { // the common case
 		return
 	}
-	options := v.c.optionsOf(v.req.URL.Path)
-	if options.isBypassed {
+	if v.options.isBypassed {
 		return
 	}
-	if options.credentials != nil {
-		f.Declared = options.credentials.Values()
+	if v.options.credentials != nil {
+		f.Declared = v.options.credentials.Values()
 	}
 	if size, err := strconv.ParseInt(f.Header.Get("Content-Length"), 10, 64); err == nil {
 		f.Size = size

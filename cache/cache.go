@@ -8,7 +8,7 @@
 // A request passes three phases:
 //
 //   - Lookup. fastpath.go serves fresh, complete objects from RAM without net/http. Any other request becomes a
-//     viewerRequest (request.go), whose tryServe method decides how to serve it. Both use lookup.go. Package keys
+//     viewerRequest (request.go), whose serveGet method takes it through the steps. Both use lookup.go. Package keys
 //     computes the key, and table.go maps it to objects; legacy.go finds files that earlier releases wrote. Package
 //     rules decides whether an object is usable under RFC 9111. Package media adds the rules for HLS and DASH,
 //     path_rules.go and credential.go those of -rule, and verdict.go the lifetime of an accepted credential.

@@ -37,6 +37,13 @@ func (r *cacheStatus) setLifetimes(m *objectMetadata, now time.Time) {
 	}
 }
 
+// setFillResult sets the parameters that depend on the fill whose object, with the metadata m, is served.
+func (r *cacheStatus) setFillResult(result *fillResult, m *objectMetadata) {
+	r.fwdStatus = result.status
+	r.stored = result.outcome == outcomeStored && !m.Verdict.Brief
+	r.stale = result.outcome == outcomeStale
+}
+
 // updateFromReader changes the Cache-Status from a hit to fwd=partial if the body's reader had to wait for bytes or
 // fetch them. It also does so if lacks is true, which means that later bytes of the response are not cached.
 func (r *cacheStatus) updateFromReader(by *store.Reader, lacks bool) {
@@ -86,6 +93,9 @@ func (r *cacheStatus) appendMember(b []byte, id string) []byte {
 	return b
 }
 
+// uriMiss is the fwd parameter for a key without objects.
+const uriMiss = "uri-miss"
+
 // forwardReason returns the fwd parameter (RFC 9211) for a request that needs a fill.
 func forwardReason(o *object, m *objectMetadata, all []*object) string {
 	switch {
@@ -96,5 +106,5 @@ func forwardReason(o *object, m *objectMetadata, all []*object) string {
 	case len(all) > 0:
 		return "vary-miss"
 	}
-	return "uri-miss"
+	return uriMiss
 }

@@ -113,27 +113,27 @@ func (f *cacheFill) noteVerdict(res *http.Response) {
 const maxRefusedFills = 3
 
 // followChecked is followDenial for a checked fill.
-func (v *viewerRequest) followChecked(f *cacheFill, res *http.Response) (served, isDone bool) {
-	isLeader := f.attempts == &v.attempts
+func (v *viewerRequest) followChecked(p *lookupPass) step {
+	r, isLeader := &p.fill.result, v.leads(p.fill)
 	if isLeader {
-		v.status.verdict = time.Until(f.result.acceptedUntil)
+		v.status.verdict = time.Until(r.acceptedUntil)
 	}
-	switch {
-	case !f.result.isForLeader || f.result.outcome != outcomePrivate:
-		return false, false
-	case !isLeader:
+	if !r.isForLeader || r.outcome != outcomePrivate {
+		return v.useResult(p)
+	}
+	if !isLeader {
 		v.refusedFills++
 		if v.refusedFills < maxRefusedFills {
-			return false, true
+			return stepLookup
 		}
-		v.forward(v.status.fwd, nil)
-		return true, true
-	case v.claim.IsWithoutCredentials() && !f.result.isFailure:
-		closeBody(res)
-		v.claim = v.claim.WithCredentials()
-		return false, true
+		return v.forward(v.status.fwd, nil)
 	}
-	return false, false
+	if v.claim.IsWithoutCredentials() && !r.isFailure {
+		closeBody(p.private)
+		v.claim = v.claim.WithCredentials()
+		return stepLookup
+	}
+	return v.useResult(p)
 }
 
 // checkedDirectives returns the header by which the response to a checked fill is cached. Origins send private and

@@ -110,21 +110,12 @@ func (c *Cache) canShareDenial(q *lookupRequest, f *lookupResult) bool {
 	return !hasUntriedQuery && !a.HasUntriedHeaders(f.meta.Status, f.meta.Vary) && a.CanValidate(f.meta.Vary, false)
 }
 
-// A probeResult says how a request continues that has met a response which may or may not deny access.
-type probeResult uint8
-
-const (
-	shareResponse probeResult = iota
-	probeServed
-	repeatLookup
-)
-
 // probe proxies the viewer's own request if that may show whether a response with the given status denies access. sent
-// names the headers that its fill has had. While another viewer probes, it waits for that. Unless the response is
-// shared, it closes res, which may be nil.
-func (v *viewerRequest) probe(status int, sent []string, res *http.Response) probeResult {
+// names the headers that its fill has had. While another viewer probes, it waits for that. It returns stepRespond
+// if the response is shared, and otherwise closes res, which may be nil.
+func (v *viewerRequest) probe(status int, sent []string, res *http.Response) step {
 	if v.attempts.Left() == 0 || !v.canAddQuery() && v.c.live.IsNextSegment(v.key.Stream()) {
-		return shareResponse
+		return stepRespond
 	}
 	a := v.fillRequest()
 	end, wait := v.c.sharing.Probe(&a.Request, status, sent)
@@ -133,14 +124,13 @@ func (v *viewerRequest) probe(status int, sent []string, res *http.Response) pro
 		defer end()
 		closeBody(res)
 		v.endProbe = end
-		v.forwardOwn(a)
-		return probeServed
+		return v.forwardOwn(a)
 	case wait == nil || v.hasAwaitedProbe || proxy.IsClosed(wait):
-		return shareResponse
+		return stepRespond
 	}
 	closeBody(res)
 	v.awaitProbe(wait)
-	return repeatLookup
+	return stepLookup
 }
 
 func (v *viewerRequest) awaitProbe(done <-chan struct{}) {
@@ -151,9 +141,9 @@ func (v *viewerRequest) awaitProbe(done <-chan struct{}) {
 }
 
 // forwardOwn proxies the viewer's own request, which the origin may answer better than the fill request a.
-func (v *viewerRequest) forwardOwn(a *fillRequest) {
+func (v *viewerRequest) forwardOwn(a *fillRequest) step {
 	v.own = a
-	v.forward(cmp.Or(v.status.fwd, "bypass"), nil)
+	return v.forward(cmp.Or(v.status.fwd, "bypass"), nil)
 }
 
 // learnFromOwn records the response to an uncached request, and lets the viewers that wait for it continue.
@@ -177,49 +167,65 @@ func (v *viewerRequest) learnFromOwn(res *http.Response) {
 	}
 }
 
-// followDenial takes the viewer's next step if the fill f, which a has led or joined, has been denied. res is the
-// response if only this viewer may have it. isDone is false if the fill's result is to be served as it is.
-func (v *viewerRequest) followDenial(f *cacheFill, a *fillRequest, res *http.Response) (served, isDone bool) {
-	r, sent, isLeader := &f.result, f.request.VaryHeaders(nil, nil), f.attempts == &v.attempts
+// followDenial takes the viewer's next step if the fill that it has led or joined has been denied, and otherwise
+// continues with the fill's result.
+func (v *viewerRequest) followDenial(p *lookupPass) step {
+	f, a, r := p.fill, p.request, &p.fill.result
 	switch {
 	case v.claim != nil:
-		return v.followChecked(f, res)
+		return v.followChecked(p)
 	case v.document != notDocument:
-		return v.followDocument(f, a, res)
+		return v.followDocument(p)
 	case f.hasOwnRange && r.status == http.StatusPartialContent && a.Client == f.request.Client:
-		return false, false
-	case r.isForLeader && !isLeader:
-		return false, true
+		return v.useResult(p)
+	case r.isForLeader && !v.leads(f):
+		return stepLookup
 	case v.mayHideRefusal(f, a):
-		closeBody(res)
-		v.hasLedFailure = isLeader
-		v.forwardOwn(a)
-		return true, true
+		closeBody(p.private)
+		v.hasLedFailure = v.leads(f)
+		return v.forwardOwn(a)
 	case r.needsQuery && v.canAddQuery():
-		closeBody(res)
+		closeBody(p.private)
 		v.addQuery()
-		return false, true
+		return stepLookup
 	case r.denial == sharing.NotDenied, r.isFailure, r.outcome != outcomeStored && r.outcome != outcomePrivate:
-		return false, false
-	case r.denial == sharing.MaybeDenied && !v.c.sharing.Applies(&v.fillRequest().Request, sent): // since it began
-		closeBody(res)
-		return false, true
+		return v.useResult(p)
 	case r.denial == sharing.MaybeDenied:
-		next := v.probe(r.status, sent, res)
-		return next == probeServed, next != shareResponse
-	case !isLeader && a.DiffersFrom(&f.request.Request):
-		return false, true
+		return v.followAmbiguous(p)
 	}
-	isShared := r.outcome == outcomeStored && !a.HasUntriedHeaders(r.status, sent)
+	return v.followRefusal(p)
+}
+
+// followAmbiguous is followDenial for a response that may or may not deny access.
+func (v *viewerRequest) followAmbiguous(p *lookupPass) step {
+	sent := p.fill.request.VaryHeaders(nil, nil)
+	if !v.c.sharing.Applies(&v.fillRequest().Request, sent) { // more is known than when the fill began
+		closeBody(p.private)
+		return stepLookup
+	}
+	if next := v.probe(p.fill.result.status, sent, p.private); next != stepRespond {
+		return next
+	}
+	return v.useResult(p)
+}
+
+// followRefusal is followDenial for a response that denies access.
+func (v *viewerRequest) followRefusal(p *lookupPass) step {
+	f, a := p.fill, p.request
+	if !v.leads(f) && a.DiffersFrom(&f.request.Request) {
+		return stepLookup
+	}
+	sent := f.request.VaryHeaders(nil, nil)
+	isShared := f.result.outcome == outcomeStored && !a.HasUntriedHeaders(f.result.status, sent)
 	if !isShared || len(sent) > 0 {
 		v.c.sharing.RecordRefusal(&a.Request)
 	}
-	if isShared || res != nil && f.request.IsOwn() || v.attempts.Left() == 0 {
-		return false, false
+	isOwn := p.private != nil && f.request.IsOwn()
+	if isShared || isOwn || v.attempts.Left() == 0 {
+		return v.useResult(p)
 	}
-	closeBody(res)
-	v.forwardOwn(a)
-	return true, true
+	closeBody(p.private)
+	return v.forwardOwn(a)
 }
 
 func (m *objectMetadata) isFailure() bool {

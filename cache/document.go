@@ -100,40 +100,35 @@ func (v *viewerRequest) beginDocument() {
 	v.req.Header[sharing.ViewerHeader] = []string{string(id[:])}
 }
 
-// tryServeDocument is tryServe for a document.
-func (v *viewerRequest) tryServeDocument(q *lookupRequest, now time.Time) (served bool) {
-	c := v.c
-	f := c.lookup(q, now)
-	o, m := f.object, f.meta
+// useDocument is the end of lookUp for a document.
+func (v *viewerRequest) useDocument(q *lookupRequest, p *lookupPass) step {
+	c, o, m := v.c, p.object, p.meta
 	if o == nil && c.awaitDiskScan(v.req) {
-		return false
+		return stepLookup
 	}
 	copies := c.store.table.variants(v.key.ID)
-	isOwnHit := f.isServable() && m.isPersonal() && !m.mayBeBroadcast()
+	isOwnHit := p.isServable() && m.isPersonal() && !m.mayBeBroadcast()
 	isMedia := func(o *object) bool { return o.meta.Load().isMedia() && o.meta.Load().provesStorable() }
 	if !isOwnHit && slices.ContainsFunc(copies, isMedia) {
 		v.document = notDocument
 		delete(v.req.Header, sharing.ViewerHeader)
-		return v.tryServe(q)
+		return v.lookUp(q, p)
 	}
-	isForViewer := f.isApplicable && v.canUseCopy(m)
-	if !isForViewer || f.usability != rules.Usable {
+	isForViewer := p.isApplicable && v.canUseCopy(m)
+	if !isForViewer || p.usability != rules.Usable {
 		v.document = v.chooseDocumentMode(copies)
 	}
 	switch {
-	case isForViewer && f.usability != rules.Usable && m.isThrottled(now):
-		v.status = cacheStatus{hit: true, stale: true}
-		return v.respond(o, m, now)
-	case isForViewer && f.isServable():
-		return v.serveHit(o, m, f.usability, now)
+	case isForViewer && p.usability != rules.Usable && m.isThrottled(p.now):
+		return v.useStale()
+	case isForViewer && p.isServable():
+		return v.useCopy(p, p.usability)
 	case q.directives.OnlyIfCached:
-		v.respondError(http.StatusGatewayTimeout, "Not Cached")
-		return true
+		return v.respondError(http.StatusGatewayTimeout, "Not Cached")
 	case o == nil && v.document == ownDocument && v.req.Header["If-None-Match"] != nil: // a fill would get the body
-		v.forward("request", nil)
-		return true
+		return v.forward("request", nil)
 	}
-	return v.serveFromOrigin(&f, q.directives, now)
+	return v.useOrigin(p, q.directives)
 }
 
 // canUseCopy rules out the errors that a peer's fill has got, and a personal copy for warming.
@@ -191,22 +186,22 @@ func (v *viewerRequest) documentRequest() *fillRequest {
 }
 
 // followDocument is followDenial for a document.
-func (v *viewerRequest) followDocument(f *cacheFill, a *fillRequest, res *http.Response) (served, isDone bool) {
-	r := &f.result
+func (v *viewerRequest) followDocument(p *lookupPass) step {
+	f, r := p.fill, &p.fill.result
 	isUnreachable := r.outcome == outcomeFailed && !sharing.IsDropped(r.err)
 	hasFailed := r.outcome == outcomeFailed || r.isFailure && r.outcome != outcomeStale
 	switch isPersonal := f.request.IsPersonalFill(); {
-	case isUnreachable:
-	case isPersonal && f.request.CoalesceKey != a.CoalesceKey:
+	case isPersonal && !isUnreachable && f.request.CoalesceKey != p.request.CoalesceKey:
 		v.hasAwaitedProbe = true
-		return false, true
-	case isPersonal:
-	case r.isForLeader && res == nil, hasFailed && a.LacksTokens():
-		closeBody(res)
+		return stepLookup
+	case isPersonal, isUnreachable:
+		return v.useResult(p)
+	case r.isForLeader && p.private == nil, hasFailed && p.request.LacksTokens():
+		closeBody(p.private)
 		v.needsOwnFill = true
-		return false, true
+		return stepLookup
 	}
-	return false, false
+	return v.useResult(p)
 }
 
 // maxPersonalCopies leaves room among maxVariants, so that no copy is displaced before its viewer has read it.

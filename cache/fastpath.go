@@ -163,8 +163,7 @@ func (h *fastPathResponse) count(q *lookupRequest, now time.Time) {
 	if m.Class == media.Segment && h.size > 0 {
 		c.offload.CountShared(q.key.Host(), q.path, h.size)
 	}
-	c.metrics.countHit(m.Status)
-	proxy.CountDelivery(h.ticket, proxy.CacheHit)
+	c.metrics.countResponse(h.ticket, &cacheStatus{hit: true}, m.Status)
 }
 
 // fastLookupRequest builds the lookup for a fast-path request. It returns false if the request needs net/http.
@@ -175,7 +174,7 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	if p.Viewer.UserAgent == warmUserAgent {
 		return q, false
 	}
-	if p.IsExtended && !sharing.IsMediaName(p.Path) { // see tryServeDocument
+	if p.IsExtended && !sharing.IsMediaName(p.Path) { // see useDocument
 		return q, false
 	}
 	host := ""

@@ -167,8 +167,8 @@ func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
 	if !class.IsManifest() {
 		return
 	}
-	if o := v.c.optionsOf(v.req.URL.Path); o.credentials != nil {
-		v.trackCheckedManifest(res, o)
+	if v.options.credentials != nil {
+		v.trackCheckedManifest(res, v.options)
 		return
 	}
 	isPrivate := httpguts.HeaderValuesContainsToken(res.Header["Cache-Control"], "private")

@@ -25,12 +25,13 @@ type uncachedRequestKey struct{}
 
 // forward proxies the request without caching. reason is the fwd parameter of Cache-Status (RFC 9211). If given is not
 // nil, it is served instead of contacting the origin.
-func (v *viewerRequest) forward(reason string, given *http.Response) {
+func (v *viewerRequest) forward(reason string, given *http.Response) step {
 	v.status = cacheStatus{fwd: reason}
 	v.c.metrics.passed.inc()
 	proxy.CountDelivery(v.ticket, proxy.Relayed)
 	ctx := context.WithValue(v.req.Context(), uncachedRequestKey{}, &uncachedRequest{v, given})
 	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v)
+	return stepDone
 }
 
 // Sent implements forward.StatsRecorder.

@@ -67,7 +67,7 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 }
 
 // isHit reports whether f, the result of the lookup q, serves the request as it is: without waiting, and without asking
-// the origin. planBody then chooses its form. The fast path serves nothing else; for the rest, see tryServe.
+// the origin. planBody then chooses its form. The fast path serves nothing else; for the rest, see lookUp.
 func (c *Cache) isHit(q *lookupRequest, f *lookupResult, now time.Time) bool {
 	m := f.meta
 	if f.usability != rules.Usable || m.Size < 0 {

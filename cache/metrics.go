@@ -25,12 +25,22 @@ type counter struct{ atomic.Uint64 }
 func (n *counter) inc()        { n.Add(1) }
 func (n *counter) add(k int64) { n.Add(uint64(max(0, k))) }
 
-// countHit counts a response from a fresh object with the given status.
-func (m *metrics) countHit(status int) {
-	m.hits.inc()
-	if status >= http.StatusBadRequest {
-		m.errorHits.inc()
+// countResponse counts a response from an object that has the given status code.
+func (m *metrics) countResponse(t proxy.Ticket, s *cacheStatus, code int) {
+	delivery := proxy.CacheHit
+	switch {
+	case !s.hit:
+		m.misses.inc()
+		delivery = proxy.CacheMiss
+	case s.stale:
+		m.stale.inc()
+	default:
+		m.hits.inc()
+		if code >= http.StatusBadRequest {
+			m.errorHits.inc()
+		}
 	}
+	proxy.CountDelivery(t, delivery)
 }
 
 // countSent counts body bytes for a viewer, and the bytes that were fetched for them. An error counts as fetched.

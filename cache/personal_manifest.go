@@ -88,17 +88,16 @@ func (c *Cache) mayLackTokens(m *objectMetadata, k keys.Key, query string) bool 
 }
 
 // compareManifest decides whether a viewer with tokens gets m. One viewer's own request shows that for all.
-func (v *viewerRequest) compareManifest(m *objectMetadata) probeResult {
+func (v *viewerRequest) compareManifest(m *objectMetadata) step {
 	switch needsQuery := v.c.sharing.NeedsQuery(v.key, v.req.URL.Path, time.Now()); {
 	case needsQuery && v.canAddQuery():
 		v.addQuery()
-		return repeatLookup
+		return stepLookup
 	case needsQuery: // the tokens are unkeyed
-		v.forward("request", nil)
-		return probeServed
+		return v.forward("request", nil)
 	}
 	if v.req.Method != http.MethodGet || v.isOnlyIfCached() || v.c.isUpstreamSilent(time.Now()) {
-		return shareResponse
+		return stepRespond
 	}
 	comparison, pending := v.c.sharing.Compare(m.sharedWith(v.key, v.req.URL.RawQuery))
 	switch {
@@ -106,23 +105,22 @@ func (v *viewerRequest) compareManifest(m *objectMetadata) probeResult {
 		return v.compareOwn(comparison, m)
 	case !v.hasAwaitedProbe:
 		v.awaitProbe(pending)
-		return repeatLookup
+		return stepLookup
 	}
-	v.forward("request", nil)
-	return probeServed
+	return v.forward("request", nil)
 }
 
 // compareOwn sends the viewer's own request, unless the stream needs no tokens. If the origin fails, or takes much
 // longer than for m, m stands in.
-func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMetadata) probeResult {
+func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMetadata) step {
 	defer comparison.Fail()
 	timeout := staleWait + 2*m.Answered.Sub(m.Asked)
 	if comparison.IsForAll() && v.c.listsOpenFiles(m, timeout) {
 		comparison.Skip()
-		return shareResponse
+		return stepRespond
 	}
 	if v.c.isUpstreamSilent(time.Now()) {
-		return shareResponse
+		return stepRespond
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(v.req.Context())) // other viewers wait for the result
 	defer cancel()
@@ -137,15 +135,14 @@ func (v *viewerRequest) compareOwn(comparison *sharing.Comparison, m *objectMeta
 	timer.Stop()
 	if err != nil || sharing.IsFailure(res) {
 		closeBody(res)
-		return shareResponse
+		return stepRespond
 	}
 	_, text := v.peekManifest(res)
 	if comparison.End(text, res.Header["Set-Cookie"] != nil && !m.SetsCookie) {
 		closeBody(res)
-		return shareResponse
+		return stepRespond
 	}
-	v.forward("request", res)
-	return probeServed
+	return v.forward("request", res)
 }
 
 // listsOpenFiles reports whether a playlist plays without tokens, by filling its last segment, which is no preview.

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -19,6 +20,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/optional"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 	"weir/proxy/stream"
 )
@@ -60,6 +62,31 @@ type viewerRequest struct {
 	placements optional.Placer // set if a peer asks for the origin of a manifest
 }
 
+// A step is what a GET or HEAD needs next. Each step returns the one that follows it; see serveGet.
+type step uint8
+
+const (
+	stepDone    step = iota // the response has been sent
+	stepLookup              // find the object; again if the cache or the viewer's key has changed
+	stepFill                // start or join a fill
+	stepWait                // wait for that fill
+	stepDenial              // follow the origin's denial of the fill, or else take its result
+	stepRespond             // send the object
+)
+
+// A lookupPass holds what the steps have found since the latest lookup.
+type lookupPass struct {
+	lookupResult // after a fill, the object and the metadata are the fill's
+	now          time.Time
+
+	canServeStale bool // object is served if the fill takes longer than staleWait
+
+	fill           *cacheFill
+	request        *fillRequest // what the viewer's fill sends
+	hasStartedFill bool
+	private        *http.Response // the fill's response, if only this viewer may have it
+}
+
 // maxLookups bounds how often a request repeats its lookup because the cache changed under it. After that, it is
 // proxied without caching.
 const maxLookups = 6
@@ -75,10 +102,14 @@ func (c *Cache) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer ticket.Close()
-	v := viewerRequest{c: c, w: w, req: req, ticket: ticket, sharedKey: c.keys.Of(req)}
+	v := viewerRequest{c: c, w: w, req: req, ticket: ticket}
+	options := c.optionsOf(req.URL.Path)
+	config := c.keysWith(options.unkeyed)
+	v.sharedKey = config.Of(req)
 	v.key = v.sharedKey
 	switch {
 	case req.Method == http.MethodGet || req.Method == http.MethodHead:
+		v.options = options
 		defer v.measureOffload()
 		v.serveGet()
 	case req.Method == http.MethodOptions && v.servePreflight():
@@ -96,99 +127,123 @@ func isUpgrade(req *http.Request) bool {
 
 // serveGet serves a GET or HEAD request from the cache or through a fill.
 func (v *viewerRequest) serveGet() {
+	var q lookupRequest
+	var p lookupPass
+	next := v.begin(&q, &p)
+	for lookups := 0; next != stepDone; {
+		switch next {
+		case stepLookup:
+			lookups++
+			if lookups > maxLookups {
+				v.forward("miss", nil)
+				return
+			}
+			next = v.lookUp(&q, &p)
+		case stepFill:
+			next = v.startFill(&q, &p)
+		case stepWait:
+			next = v.awaitFill(&p)
+		case stepDenial:
+			next = v.followDenial(&p)
+		case stepRespond:
+			next = v.respond(p.object, p.meta, p.now)
+		}
+	}
+}
+
+// begin describes the request in q, and answers one that the cache must not look up.
+func (v *viewerRequest) begin(q *lookupRequest, p *lookupPass) step {
 	c, h := v.c, v.req.Header
-	q := lookupRequest{path: v.req.URL.Path, query: v.req.URL.RawQuery, directives: noDirectives, req: v.req}
-	q.options = c.optionsOf(q.path)
-	v.options = q.options
+	*q = lookupRequest{
+		path: v.req.URL.Path, query: v.req.URL.RawQuery, options: v.options, directives: noDirectives, req: v.req,
+	}
 	if h["Cache-Control"] != nil || h["Pragma"] != nil {
 		q.directives = c.directivesOf(v.req, v.key)
 	}
 	// Peers and looping proxies always add Via. A request that starts no fill, as from a new owner, cannot loop.
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
-		return
+		return stepDone
 	}
 	if h[optional.PlacementHeader] != nil && v.rejectIfPlacedElsewhere() {
-		return
+		return stepDone
 	}
 	delete(h, sharing.ViewerHeader)
 	switch q.options.effectOn(v.req) {
 	case noEffect:
 		delete(h, sharing.CheckedHeader)
-		if v.asksForDocument(&q) {
+		if v.asksForDocument(q) {
 			v.beginDocument()
 		}
 	case proxiedForViewer:
-		v.forward("bypass", nil)
-		return
+		return v.forward("bypass", nil)
 	case sharedAfterCheck:
 		v.beginClaim(q.options)
 	}
-	for range maxLookups {
-		if v.tryServe(&q) {
-			return
-		}
-	}
-	v.forward("miss", nil)
+	return stepLookup
 }
 
-// tryServe looks up the object and serves a hit, starts or joins a fill, or bypasses the cache. It returns false if the
-// cache changed meanwhile and the lookup must be repeated.
-func (v *viewerRequest) tryServe(q *lookupRequest) (served bool) {
-	c, now := v.c, time.Now()
-	q.key = v.key
-	if v.document != notDocument {
-		return v.tryServeDocument(q, now)
+// lookUp finds the object, and decides whether it is served, filled or bypassed.
+func (v *viewerRequest) lookUp(q *lookupRequest, p *lookupPass) step {
+	c := v.c
+	if v.status.hit { // that object has gone
+		v.status = cacheStatus{}
 	}
-	f := c.lookup(q, now)
+	q.key = v.key
+	*p = lookupPass{now: time.Now()}
+	p.lookupResult = c.lookup(q, p.now)
+	if v.document != notDocument {
+		return v.useDocument(q, p)
+	}
 	if c.hasMediaRules(media.Segment) {
 		v.byteRange = c.live.RangeRequestOf(v.sharedKey.ID, v.req)
 	}
 	if v.byteRange.IsValid() {
-		f = v.lookupRange(*q, f, now)
+		p.lookupResult = v.lookupRange(*q, p.lookupResult, p.now)
 	}
-	if c.isHit(q, &f, now) {
-		return v.serveHit(f.object, f.meta, f.usability, now)
+	if c.isHit(q, &p.lookupResult, p.now) {
+		return v.useCopy(p, rules.Usable)
 	}
-	if v.shouldAddQuery(q, &f, now) {
+	if v.shouldAddQuery(q, &p.lookupResult, p.now) {
 		v.addQuery()
-		return false
+		return stepLookup
 	}
-	o, m, d := f.object, f.meta, q.directives
-	if f.isServable() && f.denial == sharing.MaybeDenied && !d.OnlyIfCached {
-		if next := v.probe(m.Status, m.Vary, nil); next != shareResponse {
-			return next == probeServed
+	if p.isServable() && p.denial == sharing.MaybeDenied && !q.directives.OnlyIfCached {
+		if next := v.probe(p.meta.Status, p.meta.Vary, nil); next != stepRespond {
+			return next
 		}
 	}
-	if o == nil && c.awaitDiskScan(v.req) {
-		return false
+	if p.object == nil && c.awaitDiskScan(v.req) {
+		return stepLookup
 	}
-	if o != nil && c.isOngoingBroadcast(o, m, now) {
-		o.Invalidate() // current viewers keep it; this one starts a new fill at the live edge
-		return false
+	// The current viewers of a broadcast keep it. This one starts a new fill at the live edge.
+	if p.object != nil && (c.isOngoingBroadcast(p.object, p.meta, p.now) || c.lacksCookie(p.meta)) {
+		p.object.Invalidate()
+		return stepLookup
 	}
-	if o != nil && c.lacksCookie(m) {
-		o.Invalidate()
-		return false
-	}
-	isStalePlaylist := f.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && c.hasMediaRules(m.Class)
+	return v.useMedia(p, q.directives)
+}
+
+// useMedia is the end of lookUp for anything but a document.
+func (v *viewerRequest) useMedia(p *lookupPass, d rules.RequestDirectives) step {
+	m := p.meta
+	isStalePlaylist := p.usability == rules.StaleWhileRevalidate && m.Class.IsLive() && v.c.hasMediaRules(m.Class)
 	switch {
-	case o != nil && f.usability != rules.Usable && m.isThrottled(now):
-		v.status = cacheStatus{hit: true, stale: true}
-		return v.respond(o, m, now)
-	case f.isServable() && m.isFailure() && !d.OnlyIfCached && v.mayNeedOwn(v.fillRequest(), m.Status):
-		v.forward("request", nil)
-		return true
+	case p.object != nil && p.usability != rules.Usable && m.isThrottled(p.now):
+		return v.useStale()
+	case p.isServable() && m.isFailure() && !d.OnlyIfCached && v.mayNeedOwn(v.fillRequest(), m.Status):
+		return v.forward("request", nil)
 	case isStalePlaylist && !d.OnlyIfCached && !v.hasWaited:
-		return v.serveMiss(o, m, "stale", time.After(staleWait))
-	case f.usability != rules.MustValidate:
-		return v.serveHit(o, m, f.usability, now)
+		v.status = cacheStatus{fwd: "stale"}
+		p.canServeStale = true
+		return stepFill
+	case p.isServable():
+		return v.useCopy(p, p.usability)
 	case d.OnlyIfCached:
-		v.respondError(http.StatusGatewayTimeout, "Not Cached")
-		return true
-	case v.rejectPastEnd(now):
-		return true
+		return v.respondError(http.StatusGatewayTimeout, "Not Cached")
+	case v.rejectPastEnd(p.now):
+		return stepDone
 	}
-	return v.serveFromOrigin(&f, d, now)
+	return v.useOrigin(p, d)
 }
 
 // awaitDiskScan reports whether a miss has waited for the scan at startup.
@@ -196,22 +251,20 @@ func (c *Cache) awaitDiskScan(req *http.Request) bool {
 	return c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(req.Context())
 }
 
-// serveFromOrigin is tryServe for a request that is no hit.
-func (v *viewerRequest) serveFromOrigin(f *lookupResult, d rules.RequestDirectives, now time.Time) (served bool) {
-	c, o, m := v.c, f.object, f.meta
-	why := forwardReason(o, m, c.store.table.variants(v.key.ID))
-	isUncacheable := f.uncacheableUntil.After(now) || o == nil && v.isPresumedPrivate()
+// useOrigin is the end of lookUp for a request that the cache cannot serve at once.
+func (v *viewerRequest) useOrigin(p *lookupPass, d rules.RequestDirectives) step {
+	c, o := v.c, p.object
+	why := forwardReason(o, p.meta, c.store.table.variants(v.key.ID))
+	isUncacheable := p.uncacheableUntil.After(p.now) || o == nil && v.isPresumedPrivate()
 	if reason := v.bypassReason(o, d, isUncacheable, why); reason != "" {
-		v.forward(reason, nil)
-		return true
+		return v.forward(reason, nil)
 	}
-	switch {
-	case !v.canStandIn(f, d, now):
-		return v.serveMiss(o, m, why, nil)
-	case v.hasWaited || c.isUpstreamSilent(now):
-		return v.serveHit(o, m, rules.StaleWhileRevalidate, now)
+	p.canServeStale = v.canStandIn(&p.lookupResult, d, p.now)
+	if p.canServeStale && (v.hasWaited || c.isUpstreamSilent(p.now)) {
+		return v.useCopy(p, rules.StaleWhileRevalidate)
 	}
-	return v.serveMiss(o, m, why, time.After(staleWait))
+	v.status = cacheStatus{fwd: why}
+	return stepFill
 }
 
 // isPresumedPrivate reports whether earlier fills suggest that the response would be for this viewer only.
@@ -226,18 +279,20 @@ func (v *viewerRequest) isPresumedPrivate() bool {
 	return known.IsPrivate(v.key, path) || known.IsForOneViewer(v.key, path)
 }
 
-// serveHit serves a usable object, and revalidates it in the background if it is stale. It returns false if the object
-// is gone.
-func (v *viewerRequest) serveHit(o *object, m *objectMetadata, use rules.ReusePolicy, now time.Time) (served bool) {
+// useCopy chooses the cached object for the response, and revalidates it in the background if it is stale.
+func (v *viewerRequest) useCopy(p *lookupPass, use rules.ReusePolicy) step {
 	if use == rules.StaleWhileRevalidate {
-		v.c.joinFill(v.fillRequest(), v.req.Header, o, m, nil, nil)
+		v.c.joinFill(v.fillRequest(), v.req.Header, p.object, p.meta, nil, nil)
+		return v.useStale()
 	}
-	v.status = cacheStatus{hit: true, stale: use == rules.StaleWhileRevalidate}
-	if v.respond(o, m, now) {
-		return true
-	}
-	v.status = cacheStatus{}
-	return false
+	v.status = cacheStatus{hit: true}
+	return stepRespond
+}
+
+// useStale chooses the cached object for the response, although it has expired.
+func (v *viewerRequest) useStale() step {
+	v.status = cacheStatus{hit: true, stale: true}
+	return stepRespond
 }
 
 // bypassReason decides whether a miss must be proxied without caching. If so, it returns the reason as a value for the
@@ -267,61 +322,82 @@ func (v *viewerRequest) canFillForHead(o *object) bool {
 	return m.Sliced || v.c.isManifest(m.Class)
 }
 
-// serveMiss starts or joins a fill and serves its result. why is the fwd parameter (RFC 9211). If timeout is not nil
-// and fires first, the stale object o is served. It returns false if the lookup must be repeated.
-func (v *viewerRequest) serveMiss(o *object, m *objectMetadata, why string, timeout <-chan time.Time) (served bool) {
+// startFill starts or joins a fill.
+func (v *viewerRequest) startFill(q *lookupRequest, p *lookupPass) step {
 	c := v.c
 	a := v.fillRequest()
-	if timeout == nil && (c.sharing.IsRefused(&a.Request, servedAt(m)) || v.attempts.Left() <= 1) {
-		v.status = cacheStatus{fwd: why}
-		v.forwardOwn(a)
-		return true
+	if !p.canServeStale && (c.sharing.IsRefused(&a.Request, servedAt(p.meta)) || v.attempts.Left() <= 1) {
+		return v.forwardOwn(a)
 	}
 	a.viewerRange = rangeOf(v.req)
-	f, first := c.joinFill(a, v.req.Header, o, m, c.firstSlice(v.req, o, a), &v.attempts)
-	if f == nil {
-		return false
+	p.request = a
+	slice := c.firstSlice(v.req, p.object, a)
+	p.fill, p.hasStartedFill = c.joinFill(a, v.req.Header, p.object, p.meta, slice, &v.attempts)
+	if p.fill == nil {
+		return stepLookup
 	}
-	v.status = cacheStatus{fwd: why, collapsed: !first}
-	if !first {
-		a.trace.Join(f.trace)
-	} else if o == nil {
+	if !p.hasStartedFill {
+		return v.join(p, p.fill)
+	}
+	if p.object == nil {
 		c.prefetchBeside(a)
 	}
-	if !a.isBackground {
+	return stepWait
+}
+
+// join makes the request wait for another one's fill.
+func (v *viewerRequest) join(p *lookupPass, f *cacheFill) step {
+	p.fill = f
+	v.status = cacheStatus{fwd: cmp.Or(v.status.fwd, uriMiss), collapsed: true}
+	outcome.TraceOf(v.req.Context()).Join(f.trace)
+	return stepWait
+}
+
+// awaitFill waits for the result of the fill, or for as long as the request has an alternative.
+func (v *viewerRequest) awaitFill(p *lookupPass) step {
+	f := p.fill
+	if !v.isWarming() {
 		f.demand.Promote()
 	}
-	isColdWait := !first && a.awaitsOthers && timeout == nil
-	if isColdWait {
+	var timeout <-chan time.Time
+	if p.canServeStale {
+		timeout = time.After(staleWait)
+	} else if !p.hasStartedFill && p.request != nil && p.request.awaitsOthers {
 		timeout = time.After(maxColdWait)
 	}
-	res, end := v.waitForFill(f, first, timeout)
+	var end fillWaitResult
+	p.private, end = v.waitForFill(f, p.hasStartedFill, timeout)
+	p.now = time.Now()
 	switch end {
 	case viewerLeft:
 		panic(http.ErrAbortHandler)
 	case waitTimedOut:
-		if isColdWait {
-			v.hasAwaitedProbe = true
-			return false
-		}
-		v.hasWaited = true
-		if !m.Class.IsLive() { // canStandIn may no longer hold
-			c.noteSilence()
-			return false
-		}
-		v.status = cacheStatus{hit: true, stale: true}
-		return v.respond(o, m, time.Now())
+		return v.stopWaiting(p)
 	}
-	if o != nil && f.result.denial != sharing.NotDenied {
-		c.verdicts.Revoke(m.viewerAt(v.addr()))
+	if p.object != nil && f.result.denial != sharing.NotDenied {
+		v.c.verdicts.Revoke(p.meta.viewerAt(v.addr()))
 	}
-	if v.isFromPeer() && f.result.status >= http.StatusBadRequest && res == nil {
+	if v.isFromPeer() && f.result.status >= http.StatusBadRequest && p.private == nil {
 		v.attempts.Report(v.w.Header())
 	}
-	if served, isDone := v.followDenial(f, a, res); isDone {
-		return served
+	return stepDenial
+}
+
+// leads reports whether the request has started f, possibly before its latest lookup.
+func (v *viewerRequest) leads(f *cacheFill) bool { return f.attempts == &v.attempts }
+
+// stopWaiting continues a request whose fill has taken too long.
+func (v *viewerRequest) stopWaiting(p *lookupPass) step {
+	if !p.canServeStale { // see maxColdWait
+		v.hasAwaitedProbe = true
+		return stepLookup
 	}
-	return v.respondFromFill(f, a, res)
+	v.hasWaited = true
+	if !p.meta.Class.IsLive() { // canStandIn may no longer hold
+		v.c.noteSilence()
+		return stepLookup
+	}
+	return v.useStale()
 }
 
 // servedAt returns when the origin last served the file of m, which may be nil.
@@ -332,62 +408,64 @@ func servedAt(m *objectMetadata) time.Time {
 	return m.Answered
 }
 
-// respondFromFill serves the result of a finished fill. res is the private response if this request led the fill, and
-// otherwise nil. It returns false if the lookup must be repeated.
-func (v *viewerRequest) respondFromFill(f *cacheFill, a *fillRequest, res *http.Response) (served bool) {
-	switch f.result.outcome {
-	case outcomePrivate, outcomeBypass:
-		switch {
-		case res != nil && !v.isWrongRange(f, res):
-			v.isGranted = v.claim == nil && f.request.HasGrant(false)
-			v.servePrivate(res)
-			return true
-		case res != nil:
-			closeBody(res)
-		// The origin is failing. Proxying each waiting viewer separately would add to its load.
-		case f.result.isFailure && !a.HasUnknown:
-			if f.result.isOver {
-				v.w.Header().Set(stream.EventOverHeader, "1")
-			}
-			v.fail(&proxy.Refusal{
-				Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
-				RetryAfter: max(f.result.retryAfter, time.Second),
-			})
-			return true
-		}
-		v.forward(v.status.fwd, nil)
+// useResult continues with the result of a finished fill, as it is.
+func (v *viewerRequest) useResult(p *lookupPass) step {
+	switch r := &p.fill.result; r.outcome {
 	case outcomeRetry:
-		return false
+		return stepLookup
 	case outcomeFailed:
-		v.fail(f.result.err)
-	case outcomeStored, outcomeValidated, outcomeStale:
-		if !a.isSatisfiedBy(f.result.object, v.req.Header) { // a different variant
-			// The origin required extra headers that this viewer may also have, so repeat the lookup.
-			if f.request.AddedHeaders() > a.AddedHeaders() {
-				return false
-			}
-			v.forward(v.status.fwd, nil)
-			return true
-		}
-		if v.c.isForOtherQuery(a.Key, f.result.object.meta.Load()) {
-			v.forward(v.status.fwd, nil)
-			return true
-		}
-		if f.result.object.meta.Load().isOutdatedFor(&v.byteRange) {
-			return false
-		}
-		if f.attempts == &v.attempts {
-			v.cookies = f.result.cookies
-		}
-		v.status.fwdStatus, v.status.stored, v.status.stale = f.result.status, f.result.outcome == outcomeStored &&
-			!f.result.object.meta.Load().Verdict.Brief, f.result.outcome == outcomeStale
-		return v.respond(f.result.object, f.result.object.meta.Load(), time.Now())
+		return v.fail(r.err)
+	case outcomePrivate, outcomeBypass:
+		return v.useUnshared(p)
 	}
-	return true
+	a, o := p.request, p.fill.result.object
+	isSatisfied := a.isSatisfiedBy(o, v.req.Header) // otherwise it is a different variant
+	switch m := o.meta.Load(); {
+	case !isSatisfied && p.fill.request.AddedHeaders() > a.AddedHeaders(): // this viewer may have those headers too
+		return stepLookup
+	case !isSatisfied, v.c.isForOtherQuery(a.Key, m):
+		return v.forward(v.status.fwd, nil)
+	case m.isOutdatedFor(&v.byteRange):
+		return stepLookup
+	}
+	return v.useObject(p)
+}
+
+// useObject chooses the object of the finished fill for the response.
+func (v *viewerRequest) useObject(p *lookupPass) step {
+	r := &p.fill.result
+	p.object, p.meta = r.object, r.object.meta.Load()
+	if v.leads(p.fill) {
+		v.cookies = r.cookies
+	}
+	v.status.setFillResult(r, p.meta)
+	return stepRespond
+}
+
+// useUnshared is useResult for a fill whose response is at most for its leader.
+func (v *viewerRequest) useUnshared(p *lookupPass) step {
+	f := p.fill
+	switch {
+	case p.private != nil && !v.isWrongRange(f, p.private):
+		v.isGranted = v.claim == nil && f.request.HasGrant(false)
+		return v.servePrivate(p.private)
+	case p.private != nil:
+		closeBody(p.private)
+	// The origin is failing. Proxying each waiting viewer separately would add to its load.
+	case f.result.isFailure && !p.request.HasUnknown:
+		if f.result.isOver {
+			v.w.Header().Set(stream.EventOverHeader, "1")
+		}
+		return v.fail(&proxy.Refusal{
+			Reason: proxy.OriginBad, Err: fmt.Errorf("origin returned status %d", f.result.status),
+			RetryAfter: max(f.result.retryAfter, time.Second),
+		})
+	}
+	return v.forward(v.status.fwd, nil)
 }
 
 // servePrivate sends an uncacheable origin response to the viewer whose request started the fill.
-func (v *viewerRequest) servePrivate(res *http.Response) {
+func (v *viewerRequest) servePrivate(res *http.Response) step {
 	defer res.Body.Close() //nolint:errcheck // the fill waits for this
 	// Closing the body ends the fill, which unblocks a read from an idle origin.
 	body := res.Body
@@ -399,7 +477,7 @@ func (v *viewerRequest) servePrivate(res *http.Response) {
 			StatusCode: http.StatusNotModified, Header: res.Header, Body: http.NoBody, ProtoMajor: 1, ProtoMinor: 1,
 		}
 	}
-	v.forward(v.status.fwd, res)
+	return v.forward(v.status.fwd, res)
 }
 
 // isWrongRange reports whether the uncacheable response to a fill cannot answer the viewer's Range request, because the
@@ -497,7 +575,7 @@ func (v *viewerRequest) fillRequest() *fillRequest {
 }
 
 // fail sends the error response for err.
-func (v *viewerRequest) fail(err error) {
+func (v *viewerRequest) fail(err error) step {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler) // the viewer has disconnected
 	}
@@ -510,6 +588,7 @@ func (v *viewerRequest) fail(err error) {
 	v.setErrorCORS()
 	v.w.Header()["Cache-Status"] = v.status.append(nil, v.c.id)
 	proxy.Refused(err).WriteHTTP(v.w)
+	return stepDone
 }
 
 func (v *viewerRequest) addr() netip.Addr { return proxy.ViewerFrom(v.req.Context()).Addr.Addr() }
@@ -517,12 +596,13 @@ func (v *viewerRequest) addr() netip.Addr { return proxy.ViewerFrom(v.req.Contex
 // isFromPeer reports whether the client is another edge.
 func (v *viewerRequest) isFromPeer() bool { return proxy.ViewerFrom(v.req.Context()).Peer }
 
-func (v *viewerRequest) respondError(code int, text string) {
+func (v *viewerRequest) respondError(code int, text string) step {
 	v.extendDeadline()
 	v.ticket.Failed()
 	v.setErrorCORS()
 	v.w.Header()["Cache-Status"] = v.status.append(nil, v.c.id)
 	http.Error(v.w, text, code)
+	return stepDone
 }
 
 // ServeRTSP implements proxy.Handler by passing the connection to the next mode.

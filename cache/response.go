@@ -17,24 +17,23 @@ import (
 	"weir/proxy/outcome"
 )
 
-// respond serves the request from o, which may still be filling. It returns false if o became unusable before anything
-// was written; the caller then repeats the lookup.
-func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (done bool) {
+// respond serves the request from o, which may still be filling. The lookup is repeated if o becomes unusable before
+// anything is written.
+func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) step {
 	if v.placements != nil {
 		v.w.Header().Set(optional.PlacementHeader, v.placements.PlacementOf(v.req))
 	}
 	if v.claim != nil && !v.admit(m) {
-		return true
+		return stepDone
 	}
 	if v.c.mayLackTokens(m, v.key, v.req.URL.RawQuery) {
-		if next := v.compareManifest(m); next != shareResponse {
-			return next == probeServed
+		if next := v.compareManifest(m); next != stepRespond {
+			return next
 		}
 	}
 	if v.status.stale && !v.mayContinue(m, now) {
 		v.status = cacheStatus{fwd: "stale"}
-		v.fail(&proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
-		return true
+		return v.fail(&proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second})
 	}
 	v.c.noteAccepted(o, m, v.addr(), now)
 	if v.c.hasMediaRules(m.Class) {
@@ -42,15 +41,14 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 	}
 	v.c.touch(o, m, now)
 	if o.IsUnloaded() && o.IsInvalid() { // unloaded since the lookup
-		return false
+		return stepLookup
 	}
 	if v.c.isRejectedAsFrozen(m, now) {
-		v.respondError(http.StatusNotFound, "Live Playlist Has Stopped Advancing")
-		return true
+		return v.respondError(http.StatusNotFound, "Live Playlist Has Stopped Advancing")
 	}
 	var b responseBodyPlan
 	if m = v.selectBody(&b, o, m); m == nil {
-		return true
+		return stepDone
 	}
 	if b.isGzip {
 		b.setGzipped(o.Gzipped(v.c.background.ctx))
@@ -65,7 +63,7 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 		v.extendDeadline()
 		v.setHeader(m, &b, now)
 		v.w.WriteHeader(b.code)
-		return true
+		return stepDone
 	}
 	if b.gzipped != nil {
 		return v.sendGzipped(m, &b, now)
@@ -73,12 +71,10 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) (do
 	if v.isOnlyIfCached() && slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool {
 		return o.HasGap(s.From, s.To)
 	}) {
-		v.respondError(http.StatusGatewayTimeout, "Not Cached")
-		return true
+		return v.respondError(http.StatusGatewayTimeout, "Not Cached")
 	}
 	if v.wouldSliceOwnLink(&b, m) && !v.isOnlyIfCached() {
-		v.forward("partial", nil)
-		return true
+		return v.forward("partial", nil)
 	}
 	return v.send(m, &b, now)
 }
@@ -132,17 +128,7 @@ func (c *Cache) setCommonHeader(h http.Header, m *objectMetadata) {
 
 // setHeader sets the response headers and counts the hit or miss. Call it once per response.
 func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now time.Time) {
-	delivery := proxy.CacheHit
-	switch met := v.c.metrics; {
-	case !v.status.hit:
-		met.misses.inc()
-		delivery = proxy.CacheMiss
-	case v.status.stale:
-		met.stale.inc()
-	default:
-		met.countHit(m.Status)
-	}
-	proxy.CountDelivery(v.ticket, delivery)
+	v.c.metrics.countResponse(v.ticket, &v.status, m.Status)
 	if b.code >= http.StatusBadRequest {
 		v.Failed()
 	}
@@ -177,7 +163,7 @@ func (v *viewerRequest) setHeader(m *objectMetadata, b *responseBodyPlan, now ti
 
 // send writes the header and the body. It waits for the first body bytes before it writes the header, so that an
 // immediate failure can still get an error status.
-func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Time) (done bool) {
+func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Time) step {
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	for i := range b.ranges {
 		started, err := out.sendSpan(m, b, i, now)
@@ -194,7 +180,7 @@ func (v *viewerRequest) send(m *objectMetadata, b *responseBodyPlan, now time.Ti
 		out.writeString(b.multipart.Tail)
 	}
 	v.c.prefetchAfterRange(b.o, m, b.contentRange)
-	return true
+	return stepDone
 }
 
 // sendSpan writes span i of b, preceded by the response header if it is the first. started is false if it failed
@@ -226,22 +212,20 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	return true, w.copy(r, &p, err)
 }
 
-// handleReadError handles a failure to read the first bytes of an object. It returns false if the lookup should be
-// repeated. The store has already dropped an object that has changed, or that cannot be completed.
-func (v *viewerRequest) handleReadError(err error) (done bool) {
+// handleReadError handles a failure to read the first bytes of an object. The store has already dropped an object
+// that has changed, or that cannot be completed.
+func (v *viewerRequest) handleReadError(err error) step {
 	if v.req.Context().Err() != nil {
 		panic(http.ErrAbortHandler)
 	}
 	if errors.Is(err, store.ErrNoMemory) || errors.Is(err, originbody.ErrNoSlice) {
-		v.forward("partial", nil)
-		return true
+		return v.forward("partial", nil)
 	}
 	if err == store.ErrGone || err == store.ErrChanged || err == store.ErrAbandoned {
-		return false
+		return stepLookup
 	}
 	if _, ok := errors.AsType[*proxy.Refusal](err); !ok {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: err} // the origin was reachable, but its response was bad
 	}
-	v.fail(err)
-	return true
+	return v.fail(err)
 }

@@ -25,7 +25,7 @@ func (m *objectMetadata) isGzipSize() bool {
 }
 
 // sendGzipped writes the header and the compressed body.
-func (v *viewerRequest) sendGzipped(m *objectMetadata, b *responseBodyPlan, now time.Time) (done bool) {
+func (v *viewerRequest) sendGzipped(m *objectMetadata, b *responseBodyPlan, now time.Time) step {
 	out := bodyWriter{viewerRequest: v, object: b.o}
 	out.extendDeadline()
 	v.setHeader(m, b, now)
@@ -34,5 +34,5 @@ func (v *viewerRequest) sendGzipped(m *objectMetadata, b *responseBodyPlan, now 
 		v.c.metrics.aborted.inc()
 		panic(http.ErrAbortHandler)
 	}
-	return true
+	return stepDone
 }
