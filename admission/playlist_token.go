@@ -3,6 +3,7 @@ package admission
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -135,7 +136,7 @@ func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy
 	r, _ := tokenResponses.Get().(*tokenResponse)
 	if r == nil {
 		r = &tokenResponse{}
-		r.Done = r.done
+		r.Done, r.await = r.done, r.wait
 	}
 	r.request = *p
 	r.request.AcceptEncoding, r.request.Range = "", ""
@@ -143,13 +144,17 @@ func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy
 	r.request.RewriteLimit = maxFastRewrite
 	h := m.hitManifest(&r.request)
 	r.request = proxy.FastRequest{}
-	if h == nil || !bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
+	if h == nil {
 		tokenResponses.Put(r)
-		return h
+		return nil
 	}
 	r.original, r.WriteTimeout = h, h.WriteTimeout
-	r.text = m.newTokenRewriter(p.Viewer, p.Path, token).appendTo(r.text[:0], joined(h.Body))
-	r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
+	r.rewriter = m.newTokenRewriter(p.Viewer, p.Path, token)
+	if h.Wait != nil {
+		r.Wait = r.await
+	} else {
+		r.rewrite()
+	}
 	return &r.FastResponse
 }
 
@@ -167,17 +172,42 @@ type tokenResponse struct {
 	proxy.FastResponse
 	request  proxy.FastRequest // for the next handler
 	original *proxy.FastResponse
+	rewriter tokenRewriter
+	await    func(context.Context) // r.wait, bound once
 	body     [1][]byte
 	text     []byte
 }
 
 var tokenResponses sync.Pool // of *tokenResponse
 
+// wait implements FastResponse.Wait.
+func (r *tokenResponse) wait(ctx context.Context) {
+	r.original.Wait(ctx)
+	r.Deferred = r.original.Deferred
+	if r.Deferred == nil && ctx.Err() == nil {
+		r.rewrite()
+	}
+}
+
+// rewrite sets the header and the body from the original ones.
+func (r *tokenResponse) rewrite() {
+	h := r.original
+	r.Header, r.Body = h.Header, h.Body
+	r.Refusal = h.Refusal
+	if bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
+		r.text = r.rewriter.appendTo(r.text[:0], joined(h.Body))
+		r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
+	}
+}
+
 // done implements FastResponse.Done.
 func (r *tokenResponse) done(n int64) {
-	r.original.Header = r.Header // its buffer, which may have grown
+	if r.Header != nil {
+		r.original.Header = r.Header // its buffer, which may have grown
+	}
 	r.original.Done(n)
-	r.original, r.Header = nil, nil
+	r.FastResponse = proxy.FastResponse{Done: r.Done}
+	r.original, r.rewriter = nil, tokenRewriter{}
 	tokenResponses.Put(r)
 }
 

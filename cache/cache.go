@@ -14,6 +14,7 @@
 //     path_rules.go and credential.go those of -rule, and verdict.go the lifetime of an accepted credential.
 //   - Fill. On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. Package sharing decides
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
+//     join.go spares the usual viewer of another's fill that work.
 //     Package originbody reads the response, fill_lifetime.go decides how long it is valid, and fill_response.go stores
 //     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
 //     document.go has the fills of anything but media, and own_range.go the ranges that are not sliced.

@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"context"
 	"net/http"
 	"strings"
 	"sync"
@@ -45,8 +46,13 @@ type fastPathResponse struct {
 	filled    int64 // see store.Object.TakeFilled
 	failed    bool  // the response has an error status
 
-	meta *objectMetadata
-	plan responseBodyPlan
+	meta      *objectMetadata
+	plan      responseBodyPlan
+	status    cacheStatus
+	isCounted bool // see count
+
+	joined fastPathJoin
+	await  func(context.Context) // h.wait, bound once
 
 	request http.Header // the headers of the request that select the plan
 	values  [5]string   // of request
@@ -78,6 +84,7 @@ func newFastHitPool(c *Cache) fastPathResponsePool {
 	return fastPathResponsePool{pool: &sync.Pool{New: func() any {
 		h := &fastPathResponse{cache: c, request: http.Header{}}
 		h.Done, h.WriteTimeout = h.done, c.opt.Lag
+		h.await = h.wait
 		return h
 	}}}
 }
@@ -86,7 +93,7 @@ func newFastHitPool(c *Cache) fastPathResponsePool {
 func (c *Cache) ExtendedHandler() proxy.FastHandler { return c }
 
 // Hit implements proxy.FastHandler. It serves objects that are fresh, in RAM and the same for all viewers, with the
-// same response as ServeHTTP.
+// same response as ServeHTTP. It also waits for the fill of a manifest that will probably be one.
 func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.fastLookupRequest(p)
 	if !ok {
@@ -99,7 +106,12 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	now := time.Now()
 	f := c.lookup(&q, now)
-	if !c.isHit(&q, &f, now) || !c.fitsFastPath(&q, &f) || !h.prepare(&q, &f, now) {
+	if fill := c.fillToAwait(&q, &f, now); fill != nil && h.join(&q, fill) {
+		return &h.FastResponse
+	}
+	h.status.hit = true
+	isReady := c.isHit(&q, &f, now) && c.fitsFastPath(&q, &f) && h.prepare(&q, &f, now)
+	if !isReady || !h.admit(p, h.isLongLived(p)) {
 		h.release()
 		return nil
 	}
@@ -117,7 +129,7 @@ func (h *fastPathResponse) setRequest(p *proxy.FastRequest) {
 	}
 }
 
-// prepare sets the header and the body, and admits the viewer. It returns false if the request needs ServeHTTP.
+// prepare sets the header and the body. It returns false if the request needs ServeHTTP.
 func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.Time) bool {
 	p, b := q.fast, &h.plan
 	method := http.MethodGet
@@ -128,7 +140,7 @@ func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.T
 	h.cache.planBody(b, f.meta, method, h.request)
 	b.o = f.object
 	if b.isGzip {
-		b.setGzipped(b.o.ReadyGzipped())
+		b.setGzipped(h.gzipped())
 		if b.gzipped == nil { // ServeHTTP compresses it
 			return false
 		}
@@ -141,20 +153,23 @@ func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.T
 	if hasBody && p.IsExtended && h.cache.needsWriteTimeout(p, b.length) {
 		return false
 	}
-	if hasBody && !h.pinBody(p.IsExtended) {
-		return false
-	}
-	if !h.admit(p) {
-		return false
-	}
-	h.ZeroCopy = h.size >= minZeroCopySize && !p.Viewer.Secure && h.lend()
-	return true
+	return !hasBody || h.pinBody(p.IsExtended)
 }
 
-// count records an admitted hit.
+// gzipped returns the pinned gzip variant of the planned object, or nil. Only a response that waits may compress it.
+func (h *fastPathResponse) gzipped() *store.Chunk {
+	if h.Wait != nil {
+		return h.plan.o.Gzipped(h.cache.background.ctx)
+	}
+	return h.plan.o.ReadyGzipped()
+}
+
+// count records a response that is admitted and prepared, and so will be sent.
 func (h *fastPathResponse) count(q *lookupRequest, now time.Time) {
 	c, o, m := h.cache, h.plan.o, h.meta
+	h.isCounted = true
 	h.failed = m.Status >= http.StatusBadRequest
+	h.ZeroCopy = h.size >= minZeroCopySize && !q.fast.Viewer.Secure && h.lend()
 	if h.size > 0 {
 		h.filled = o.TakeFilled()
 	}
@@ -163,7 +178,7 @@ func (h *fastPathResponse) count(q *lookupRequest, now time.Time) {
 	if m.Class == media.Segment && h.size > 0 {
 		c.offload.CountShared(q.key.Host(), q.path, h.size)
 	}
-	c.metrics.countResponse(h.ticket, &cacheStatus{hit: true}, m.Status)
+	c.metrics.countResponse(h.ticket, &h.status, m.Status)
 }
 
 // fastLookupRequest builds the lookup for a fast-path request. It returns false if the request needs net/http.
@@ -280,9 +295,9 @@ func (h *fastPathResponse) unreserve() {
 
 // admit asks admission control to accept the viewer, and reports whether it did. A rejected request falls back to
 // ServeHTTP, which sends the error.
-func (h *fastPathResponse) admit(p *proxy.FastRequest) bool {
+func (h *fastPathResponse) admit(p *proxy.FastRequest, isLongLived bool) bool {
 	var err error
-	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, h.isLongLived(p))
+	h.ticket, err = proxy.AdmitFast(h.cache.env.Gate, p, isLongLived)
 	return err == nil
 }
 
@@ -292,6 +307,12 @@ func (h *fastPathResponse) isLongLived(p *proxy.FastRequest) bool {
 
 // done is the Done callback of the proxy.FastResponse; n is the number of body bytes sent.
 func (h *fastPathResponse) done(n int64) {
+	defer h.release()
+	if !h.isCounted { // a wait has ended without a response
+		h.ticket.Failed()
+		h.ticket.Close()
+		return
+	}
 	h.buf = h.Header   // the front may have grown it
 	n = min(n, h.size) // tokens that were added to the body do not count
 	h.cache.metrics.countSent(h.ticket, n, h.filled, h.failed)
@@ -303,7 +324,6 @@ func (h *fastPathResponse) done(n int64) {
 	if n == h.size {
 		h.cache.prefetchAfterRange(h.plan.o, h.meta, h.plan.contentRange)
 	}
-	h.release()
 }
 
 func (h *fastPathResponse) release() {
@@ -312,6 +332,12 @@ func (h *fastPathResponse) release() {
 	h.filled = 0
 	h.meta = nil
 	h.plan = responseBodyPlan{}
+	h.status = cacheStatus{}
+	h.isCounted = false
+	if h.Wait != nil {
+		h.Wait, h.Deferred = nil, nil
+		h.joined = fastPathJoin{}
+	}
 	clear(h.request)
 	clear(h.values[:])
 	for _, c := range h.pinned {

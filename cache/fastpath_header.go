@@ -77,9 +77,8 @@ func (h *fastPathResponse) setHeader(q *lookupRequest, now time.Time) bool {
 	for _, before := range m.Header["Cache-Status"] {
 		b = append(append(b, before...), ", "...)
 	}
-	status := cacheStatus{hit: true}
-	status.setLifetimes(m, now)
-	h.buf = append(status.appendMember(b, c.id), "\r\n\r\n"...)
+	h.status.setLifetimes(m, now)
+	h.buf = append(h.status.appendMember(b, c.id), "\r\n\r\n"...)
 	h.Header = h.buf
 	return true
 }

@@ -9,6 +9,7 @@ import (
 	"net/http/httptrace"
 	"net/textproto"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/cache/internal/originbody"
@@ -45,6 +46,10 @@ type cacheFill struct {
 	invalidated   bool // an unsafe request for the key has succeeded meanwhile; set by the table
 
 	incoming *store.Fill // the body being stored, if any
+
+	began         time.Time
+	overdueOnce   sync.Once
+	overdueSignal chan struct{} // see overdue
 
 	done   chan struct{} // closed when result is set
 	result fillResult
@@ -85,7 +90,7 @@ const (
 func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, leader *search.Attempts) *cacheFill {
 	f := &cacheFill{
 		c: c, request: a, stale: stale, slice: want, done: make(chan struct{}),
-		interim: make(chan interimResponse, 4),
+		interim: make(chan interimResponse, 4), began: time.Now(),
 	}
 	f.attempts, f.trace = cmp.Or(leader, new(search.Attempts)), a.trace
 	f.demand = new(uplink.Demand)

@@ -82,7 +82,7 @@ type lookupPass struct {
 	canServeStale bool // object is served if the fill takes longer than staleWait
 
 	fill           *cacheFill
-	request        *fillRequest // what the viewer's fill sends
+	request        *fillRequest // what the viewer's fill sends; nil if it has joined a publicFill
 	hasStartedFill bool
 	private        *http.Response // the fill's response, if only this viewer may have it
 }
@@ -173,6 +173,8 @@ func (v *viewerRequest) begin(q *lookupRequest, p *lookupPass) step {
 		delete(h, sharing.CheckedHeader)
 		if v.asksForDocument(q) {
 			v.beginDocument()
+		} else if f := deferredFill(v.req.Context(), v.key); f != nil {
+			return v.join(p, f)
 		}
 	case proxiedForViewer:
 		return v.forward("bypass", nil)
@@ -325,6 +327,11 @@ func (v *viewerRequest) canFillForHead(o *object) bool {
 // startFill starts or joins a fill.
 func (v *viewerRequest) startFill(q *lookupRequest, p *lookupPass) step {
 	c := v.c
+	if v.canJoinPublicFill(p) {
+		if f := c.publicFill(q, p.now); f != nil {
+			return v.join(p, f)
+		}
+	}
 	a := v.fillRequest()
 	if !p.canServeStale && (c.sharing.IsRefused(&a.Request, servedAt(p.meta)) || v.attempts.Left() <= 1) {
 		return v.forwardOwn(a)
@@ -379,6 +386,9 @@ func (v *viewerRequest) awaitFill(p *lookupPass) step {
 	}
 	if v.isFromPeer() && f.result.status >= http.StatusBadRequest && p.private == nil {
 		v.attempts.Report(v.w.Header())
+	}
+	if p.request == nil {
+		return v.usePublicFill(p)
 	}
 	return stepDenial
 }

@@ -125,6 +125,21 @@ func (t *objectTable) variants(id string) []*object {
 	return nil
 }
 
+// findFill returns a running fill of a key that has no objects and is cacheable. It calls isWanted with the entry locked.
+func (t *objectTable) findFill(id string, now time.Time, isWanted func(*cacheFill) bool) *cacheFill {
+	s := t.shard(id)
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	e := s.entries[id]
+	if e == nil || len(e.objects) > 0 || e.uncacheableUntil.After(now) {
+		return nil
+	}
+	if i := slices.IndexFunc(e.fills, isWanted); i >= 0 {
+		return e.fills[i]
+	}
+	return nil
+}
+
 // findByPath returns the objects of all keys that have the same canonical path as id.
 func (t *objectTable) findByPath(id string) (all []*object) {
 	s := t.shard(id)

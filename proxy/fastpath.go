@@ -46,18 +46,21 @@ type FastRequest struct {
 
 	IfNoneMatch, IfModifiedSince, Range, CacheControl string // the values of these headers
 
-	// RewriteLimit, if not 0, means that the caller will rewrite the body. The response must then have no Wait and no
-	// Content-Encoding, and at most this many bytes of body.
+	// RewriteLimit, if not 0, means that the caller will rewrite the body. The response must then have no
+	// Content-Encoding, and at most this many bytes of body. It may have Wait only with CanDefer.
 	RewriteLimit int64
+
+	// CanDefer allows the response to have Deferred set. Only an ExtendedFastHandler sees it.
+	CanDefer bool
 }
 
 // OfferTo returns the result of h.Hit, or nil if the request is extended and h does not accept such requests.
 func (r *FastRequest) OfferTo(h FastHandler) *FastResponse {
-	if r.IsExtended {
-		extended, ok := h.(ExtendedFastHandler)
-		if !ok || extended.ExtendedHandler() != h {
+	if extended, ok := h.(ExtendedFastHandler); !ok || extended.ExtendedHandler() != h {
+		if r.IsExtended {
 			return nil
 		}
+		r.CanDefer = false
 	}
 	return h.Hit(r)
 }
@@ -95,4 +98,7 @@ type FastResponse struct {
 	// Wait, if not nil, blocks until Header and Body are set or soon after ctx is done. It serves responses that are
 	// about to become available, such as the next LL-HLS part.
 	Wait func(ctx context.Context)
+	// Deferred is set by a Wait that leaves the request to ServeHTTP after all. The caller then ignores Header and Body,
+	// calls Done with 0, and applies Deferred to the context of the request.
+	Deferred func(context.Context) context.Context
 }

@@ -289,7 +289,11 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	x.viewer = c.f.newViewer(x, x.method())
 	x.viewer.Secure, x.viewer.Certificate = c.records != nil, c.certName
 	if h := c.f.findHit(c.requestCtx, x, c); h != nil {
-		return n, c.writeHit(x, h)
+		x.record.Protocol = "HTTP/1.1"
+		// A disconnect during a wait is noticed only afterward.
+		if err := c.f.sendHit(c.requestCtx, x, h, c); x.deferred == nil {
+			return n, err
+		}
 	}
 	u, err := url.ParseRequestURI(x.target)
 	if err != nil {
@@ -298,21 +302,14 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	return n, c.serveInline(x, u)
 }
 
-// writeHit sends a response, and ends its record. It fails if the client stalls, but not if it is merely slow. A
-// disconnect during a wait is noticed only afterward.
-func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (err error) {
-	x.record.Protocol = "HTTP/1.1"
-	defer func() { c.f.endHit(x, h, err) }() // also if Wait panics
-	if err := c.f.beginHit(c.requestCtx, x, h); err != nil {
-		return err
-	}
+// writeHit implements hitWriter. It fails if the client stalls, but not if it is merely slow.
+func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64, err error) {
 	c.markServed()
 	c.l.hits.Add(1)
 	if len(x.rules) > 0 && x.record.Status == http.StatusNotModified {
 		h.Header = withoutContentType(h.Header)
 	}
 	x.vec = append(append(x.usualBuffers[:0], h.Header), h.Body...)
-	var sent int64
 	switch {
 	case c.records != nil:
 		sent, err = c.writeSecure(x.vec)
@@ -323,9 +320,8 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (err error) 
 	default:
 		sent, err = c.writePlain(&x.vec, tcp.WriteBuffers)
 	}
-	x.record.Bytes = max(sent-int64(len(h.Header)), 0)
 	c.lastResponse = time.Now()
-	return err
+	return max(sent-int64(len(h.Header)), 0), err
 }
 
 // withoutContentType removes a Content-Type that a rule has added to a 304, as net/http does with HTTP/1.1.

@@ -21,19 +21,23 @@ type exchange struct {
 	fastPathRequest // the header always; the rest only for a request that may be a hit
 	remote          netip.AddrPort
 	conn            *conn // nil for HTTP/2
+	start           time.Time
 
 	isFromProxy bool          // remote is a trusted proxy; set with viewer
 	viewer      *proxy.Viewer // nil until it is needed
 	isChecked   bool          // admission control has checked viewer
 	refusal     error         // the result of that check
 
+	deferred func(context.Context) context.Context // see proxy.FastResponse.Deferred
+
 	// These are for a hit.
 	request      proxy.FastRequest
 	rules        httprule.Chain
 	policy       cachePolicy
 	record       outcome.Record
-	vec          net.Buffers // the unwritten part of the response
-	usualBuffers [4][]byte   // of vec
+	trace        outcome.Trace // of a response that waits
+	vec          net.Buffers   // the unwritten part of the response
+	usualBuffers [4][]byte     // of vec
 }
 
 var exchanges = sync.Pool{New: func() any { return new(exchange) }}
@@ -41,6 +45,7 @@ var exchanges = sync.Pool{New: func() any { return new(exchange) }}
 func newExchange(remote netip.AddrPort, c *conn) *exchange {
 	x := exchanges.Get().(*exchange)
 	x.remote, x.conn = remote, c
+	x.start = time.Now()
 	return x
 }
 
@@ -52,9 +57,9 @@ func (x *exchange) release() {
 }
 
 // findHit applies the rules and admission control to x.viewer. It returns the handler's response, or nil if the
-// request needs ServeHTTP. served can abort the response. After a hit, the caller calls beginHit and endHit.
+// request needs ServeHTTP. served can abort the response. The caller passes a response to sendHit.
 func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) *proxy.FastResponse {
-	start, set, v := time.Now(), f.rules.Load(), x.viewer
+	set, v := f.rules.Load(), x.viewer
 	v.CanRedirect = f.canRedirect(v)
 	answer := f.answerOfHit(set, x)
 	if answer.Action != httprule.Serve {
@@ -68,10 +73,10 @@ func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) 
 	x.rules = set.AppendMatches(x.rules, x.path)
 	x.policy.isProtected = v.Protected || answer.DependsOnReferer
 	x.policy.rules = httprule.Editor{Rules: x.rules, Site: x.header.get(originField), Viewer: v}
-	x.request.Served = served
+	x.request.Served, x.request.CanDefer = served, true
 	h := x.offerTo(f.fastHandler)
 	if h != nil {
-		f.beginRecord(&x.record, x, start)
+		f.beginRecord(&x.record, x)
 		f.noteUntrustedProxy(x)
 		x.record.Status = outcome.StatusClosed
 	}
@@ -116,13 +121,26 @@ func dropHeaders(rules httprule.Chain, r *proxy.FastRequest) {
 	drop("Origin", &r.Origin)
 }
 
-// beginHit waits for the response if it is not ready, and completes its header. It fails if ctx ends the wait.
-func (f *Front) beginHit(ctx context.Context, x *exchange, h *proxy.FastResponse) error {
+// A hitWriter sends a response whose header is complete, and returns the number of body bytes sent.
+type hitWriter interface {
+	writeHit(*exchange, *proxy.FastResponse) (int64, error)
+}
+
+// sendHit waits for a response if it is not ready, sends it, and ends its record. If the wait leaves the request to
+// ServeHTTP, it only sets x.deferred.
+func (f *Front) sendHit(ctx context.Context, x *exchange, h *proxy.FastResponse, w hitWriter) (err error) {
+	defer func() { f.endHit(x, h, err) }() // also if Wait panics
 	if h.Wait != nil {
-		h.Wait(ctx)
+		x.record.Trace = &x.trace
+		h.Wait(outcome.WithTrace(ctx, &x.trace))
 		if err := ctx.Err(); err != nil { // the response may be that of a wait that was cut short
 			return err
 		}
+		x.deferred = h.Deferred
+		if x.deferred != nil {
+			return nil
+		}
+		x.trace.AwaitBody(time.Time{})
 	}
 	x.record.SetFastResponse(h)
 	if f.outcomes != nil {
@@ -130,14 +148,17 @@ func (f *Front) beginHit(ctx context.Context, x *exchange, h *proxy.FastResponse
 		h.Header = append(x.record.ID.AppendTo(h.Header), "\r\n\r\n"...)
 	}
 	h.Header = x.policy.applyEncoded(h.Header)
-	return nil
+	x.record.Bytes, err = w.writeHit(x, h)
+	return err
 }
 
-// endHit releases a response of which x.record.Bytes have been sent, and ends its record.
-func (f *Front) endHit(x *exchange, h *proxy.FastResponse, writeErr error) {
+func (f *Front) endHit(x *exchange, h *proxy.FastResponse, err error) {
 	h.Done(x.record.Bytes)
-	if writeErr != nil {
-		x.record.Reason = cmp.Or(x.record.Reason, reasonOfWriteError(writeErr))
+	if x.deferred != nil {
+		return
+	}
+	if err != nil {
+		x.record.Reason = cmp.Or(x.record.Reason, reasonOfWriteError(err))
 	}
 	f.outcomes.Add(&x.record)
 }

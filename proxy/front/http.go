@@ -85,7 +85,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	defer x.release()
 	x.header.read(r.Header)
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
-		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle}
+		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle, keepAlive: keepAlivePolicy{f, records.conn}}
 		if r.Method != http.MethodHead { // its body is discarded
 			h2.records = records
 		}
@@ -101,6 +101,9 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 // serveRequest validates and normalizes a request that is no hit, checks it with admission control, and passes it to
 // the handler.
 func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange) {
+	if x.deferred != nil {
+		r = r.WithContext(x.deferred(r.Context()))
+	}
 	answer := f.answerOf(r, x)
 	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
 		return
@@ -113,12 +116,11 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 	if isNavigation(r) {
 		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
 	}
-	start := time.Now()
 	path, rules, err := f.admitHTTP(r, x, answer)
 	if rules.Viewer == nil { // it is answered before admission control
 		x.viewer = f.viewerOf(r, x, r.URL.Path)
 	}
-	rec := f.beginTracedRecord(r, x, start)
+	rec := f.beginTracedRecord(r, x)
 	defer f.outcomes.Add(rec)
 	switch {
 	case err != nil:

@@ -22,6 +22,7 @@ type http2Writer struct {
 	http.ResponseWriter
 	records     *recordBatcher // nil for HEAD
 	timeout     time.Duration
+	keepAlive   keepAlivePolicy
 	hasDeadline atomic.Bool // the handler has set its own
 	unflushed   bool
 	written     int64 // body bytes

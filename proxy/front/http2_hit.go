@@ -26,10 +26,12 @@ func (f *Front) serveHTTP2Hit(w *http2Writer, r *http.Request, x *exchange) bool
 		return false
 	}
 	x.record.Protocol = r.Proto
-	if f.writeHTTP2Hit(w, r, x, h) != nil {
+	f.track(w, w.End)
+	defer f.untrack(w)
+	if f.sendHit(r.Context(), x, h, w) != nil {
 		panic(http.ErrAbortHandler) // a truncated response must not look complete
 	}
-	return true
+	return x.deferred == nil
 }
 
 // readHTTP2 completes a request whose header has been read, and reports whether it may be a hit.
@@ -43,21 +45,14 @@ func (r *fastPathRequest) readHTTP2(req *http.Request) bool {
 	return r.parseTarget(req.RequestURI) && r.path != readyPath && !isNavigation(req)
 }
 
-// writeHTTP2Hit sends a response, and ends its record.
-func (f *Front) writeHTTP2Hit(w *http2Writer, r *http.Request, x *exchange, h *proxy.FastResponse) (err error) {
-	f.track(w, w.End)
-	defer f.untrack(w)
-	defer func() { f.endHit(x, h, err) }() // also if Wait panics
-	if err := f.beginHit(r.Context(), x, h); err != nil {
-		return err
-	}
-	header := w.Header()
-	setHitHeader(header, h.Header)
-	keepAlivePolicy{f, clientConn(r)}.apply(x.record.Status, x.record.Refusal, header)
-	f.https.hits.Add(1)
+// writeHit implements hitWriter.
+func (w *http2Writer) writeHit(x *exchange, h *proxy.FastResponse) (sent int64, err error) {
+	setHitHeader(w.Header(), h.Header)
+	w.keepAlive.apply(x.record.Status, x.record.Refusal, w.Header())
+	w.keepAlive.c.l.hits.Add(1)
 	w.WriteHeader(x.record.Status)
-	x.record.Bytes, err = w.writeBody(h)
-	return w.causeOf(err)
+	sent, err = w.writeBody(h)
+	return sent, w.causeOf(err)
 }
 
 // setHitHeader adds the fields of an encoded response header to h. It validates nothing, since net/http does.

@@ -1,10 +1,13 @@
 package front
 
 import (
+	"context"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,3 +131,45 @@ func TestDrainWaitsForHTTP2Hit(t *testing.T) {
 type extendedDelayedHitter struct{ delayedHitter }
 
 func (e *extendedDelayedHitter) ExtendedHandler() proxy.FastHandler { return e }
+
+type deferredKey struct{}
+
+// A deferringHitter leaves each request to ServeHTTP after a wait.
+type deferringHitter struct {
+	fakeHandler
+	done atomic.Int64
+}
+
+func (e *deferringHitter) ExtendedHandler() proxy.FastHandler { return e }
+
+func (e *deferringHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+	if !p.CanDefer {
+		return nil
+	}
+	h := &proxy.FastResponse{Done: func(int64) { e.done.Add(1) }}
+	h.Wait = func(context.Context) {
+		h.Deferred = func(ctx context.Context) context.Context { return context.WithValue(ctx, deferredKey{}, "waited") }
+	}
+	return h
+}
+
+// A deferred request reaches ServeHTTP with its context, and is checked once. A handler of a release cannot defer.
+func TestDeferredHits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &deferringHitter{}
+		e.http = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Context().Value(deferredKey{})) }
+		d, client := startHTTP2(t, e)
+		res, err := client.Get("https://edge/a")
+		proxytest.Must(t, err)
+		if body, _ := io.ReadAll(res.Body); string(body) != "waited" || e.done.Load() != 1 || d.gate.Count().Checks != 1 {
+			t.Errorf("HTTP/2: %q, %d calls of Done, %+v", body, e.done.Load(), d.gate.Count())
+		}
+		if got := d.exchange(t, get, get, get); strings.Count(got, "waited") != 2 || e.done.Load() != 3 {
+			t.Errorf("HTTP/1.1: %q, %d calls of Done", got, e.done.Load())
+		}
+		released := startFrontOnPipes(t, fakeHandler{}, withHandler(struct{ *deferringHitter }{e}))
+		if got := released.exchange(t, get, get); strings.Count(got, "<nil>") != 2 {
+			t.Errorf("a handler of a release: %q", got)
+		}
+	})
+}

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"net/http"
 	"os"
-	"time"
 
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
@@ -12,9 +11,9 @@ import (
 )
 
 // beginRecord starts the empty record rec for the request of x.viewer.
-func (f *Front) beginRecord(rec *outcome.Record, x *exchange, start time.Time) {
+func (f *Front) beginRecord(rec *outcome.Record, x *exchange) {
 	h, v := &x.header, x.viewer
-	rec.Start = start
+	rec.Start = x.start
 	rec.Viewer, rec.Method = v, v.Method
 	rec.Referer = h.get(refererField)
 	rec.CMCDSession, rec.CMCDStatus = h.get(cmcdSessionField), h.get(cmcdStatusField)
@@ -26,9 +25,9 @@ func (f *Front) beginRecord(rec *outcome.Record, x *exchange, start time.Time) {
 }
 
 // beginTracedRecord starts the record of a request that is no hit.
-func (f *Front) beginTracedRecord(r *http.Request, x *exchange, start time.Time) *outcome.Record {
+func (f *Front) beginTracedRecord(r *http.Request, x *exchange) *outcome.Record {
 	rec := &outcome.Record{Protocol: r.Proto}
-	f.beginRecord(rec, x, start)
+	f.beginRecord(rec, x)
 	if f.outcomes != nil {
 		rec.Trace = outcome.NewTrace(rec.ID, r.Header)
 	}

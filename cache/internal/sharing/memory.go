@@ -18,6 +18,7 @@ import (
 	"weir/cache/rules"
 	"weir/proxy/hashlru"
 	"weir/proxy/manifest"
+	"weir/proxy/moment"
 	"weir/proxy/search"
 )
 
@@ -94,12 +95,13 @@ type refusal struct {
 type Memory struct {
 	streams *manifest.Index
 
-	mu         sync.Mutex // serializes the changes of groups
-	groups     *hashlru.Map[string, group]
-	required   *hashlru.Map[string, requiredHeaders]
-	queryUntil *hashlru.Map[string, time.Time] // by keys.Key.Stream of a shared key
-	probedAt   *hashlru.Map[string, time.Time] // likewise; the last probe with parameters
-	refused    *hashlru.Map[refusedViewer, refusal]
+	mu          sync.Mutex // serializes the changes of groups
+	groups      *hashlru.Map[string, group]
+	required    *hashlru.Map[string, requiredHeaders]
+	queryUntil  *hashlru.Map[string, time.Time] // by keys.Key.Stream of a shared key
+	probedAt    *hashlru.Map[string, time.Time] // likewise; the last probe with parameters
+	refused     *hashlru.Map[refusedViewer, refusal]
+	lastRefusal moment.Time // of those that are no probes
 
 	manifests   *hashlru.Map[string, manifestRecord] // by keys.Key.Stream
 	folders     *hashlru.Map[string, folder]
@@ -414,15 +416,29 @@ var pathSeed = maphash.MakeSeed()
 func (m *Memory) RecordRefusal(r *Request) { m.refuse(r, false) }
 
 func (m *Memory) refuse(r *Request, isProbe bool) {
-	if !r.IsFromPeer {
-		m.refused.Add(r.viewer(), refusal{time.Now(), maphash.String(pathSeed, r.Path), isProbe})
+	if r.IsFromPeer {
+		return
 	}
+	now := time.Now()
+	if !isProbe {
+		m.lastRefusal.Store(now)
+	}
+	m.refused.Add(r.viewer(), refusal{now, maphash.String(pathSeed, r.Path), isProbe})
+}
+
+// hasRefusals reports whether IsRefused can be true for any viewer.
+func (m *Memory) hasRefusals() bool { return time.Since(m.lastRefusal.Load()) < refusalTTL }
+
+// SendsNoHeaders reports whether every viewer of a media file that has no Authorization makes a request that
+// IsForAnyMediaViewer, and that is not IsRefused.
+func (m *Memory) SendsNoHeaders(k keys.Key, name string) bool {
+	return !m.hasRefusals() && len(m.requiredFor(&Request{Key: k, Path: name}).names) == 0
 }
 
 // IsRefused reports whether a fill for the viewer would be in vain, so that its own request costs the origin less.
 // servedAt is when a fill last got the file, if any has.
 func (m *Memory) IsRefused(r *Request, servedAt time.Time) bool {
-	if r.IsDocument || m.refused.Len() == 0 {
+	if r.IsDocument || !m.hasRefusals() {
 		return false
 	}
 	last, _ := m.refused.Get(r.viewer())

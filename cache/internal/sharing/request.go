@@ -162,6 +162,10 @@ func (r *Request) IsAnonymous() bool { return r.identity == noIdentity }
 // IsPublic reports whether the request has no headers by which the origin could tell viewers apart.
 func (r *Request) IsPublic() bool { return r.IsAnonymous() && len(r.extra)+len(r.credentials) == 0 }
 
+// IsForAnyMediaViewer reports whether the request is for media, and has nothing that would keep another viewer without
+// Authorization from joining its fill.
+func (r *Request) IsForAnyMediaViewer() bool { return r.isMedia && r.CoalesceKey == noIdentity }
+
 // CanUsePeer reports whether another edge may make the fill.
 func (r *Request) CanUsePeer() bool {
 	if r.IsChecked() { // an edge without the rule would send such a header, and share the response

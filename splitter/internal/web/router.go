@@ -146,7 +146,7 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		if !isOwn || own.Hit == nil || strings.Contains(p.Query, "utc=") {
 			return nil
 		}
-		if p.RewriteLimit > 0 { // the responses of these routes wait
+		if p.RewriteLimit > 0 { // the responses of these routes wait, and their size is not known before
 			return nil
 		}
 		return own.Hit(p, route)
@@ -155,6 +155,9 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if !ok || p.Viewer.StreamOnly || p.Viewer.Publish || !s.mayBeFile(route) {
 		return nil
 	}
+	// ServeHTTP looks for a stream while a file is slow. A blocking reload is for a playlist that the origin has.
+	isReload := route.Kind == proxy.RouteSegmented && strings.Contains(p.Query, "_HLS_msn=")
+	p.CanDefer = p.CanDefer && (route.Kind == proxy.RouteFile || isReload)
 	h := p.OfferTo(next)
 	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
 		return h
