@@ -256,7 +256,7 @@ func (t tokenRewriter) appendTo(b, text []byte) []byte {
 	if t.isMPD {
 		text, clock = cutClock(text)
 	}
-	return append(t.templates.get(text, t.isMPD).appendTo(b, url.QueryEscape(token)), clock...)
+	return append(t.templates.appendWithToken(b, text, token, t.isMPD), clock...)
 }
 
 // mpdClock matches the end of an MPD that states the time of the request, as Weir's own do (ISO/IEC 23009-1 §5.8.5.7).

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"hash/maphash"
 	"math"
+	"net/url"
 	"slices"
 	"sync"
 
@@ -24,11 +25,8 @@ type tokenTemplate struct {
 
 // newTokenTemplate finds the places for the query parameter name. It adds a random token, and then takes that out.
 func newTokenTemplate(source []byte, name string, isMPD bool) *tokenTemplate {
-	addToken, marker := addTokenToHLS, rand.Text()
-	if isMPD {
-		addToken = addTokenToMPD
-	}
-	marked, separator := addToken(source, name, marker), []byte(marker)
+	marker := rand.Text()
+	marked, separator := addToken(source, name, marker, isMPD), []byte(marker)
 	n := bytes.Count(marked, separator)
 	t := &tokenTemplate{
 		source: bytes.Clone(source), isMPD: isMPD,
@@ -43,6 +41,13 @@ func newTokenTemplate(source []byte, name string, isMPD bool) *tokenTemplate {
 	return t
 }
 
+func addToken(source []byte, name, token string, isMPD bool) []byte {
+	if isMPD {
+		return addTokenToMPD(source, name, token)
+	}
+	return addTokenToHLS(source, name, token)
+}
+
 // appendTo appends the manifest with a token that is escaped for a query.
 func (t *tokenTemplate) appendTo(b []byte, token string) []byte {
 	b = slices.Grow(b, len(t.text)+len(t.places)*len(token))
@@ -54,16 +59,22 @@ func (t *tokenTemplate) appendTo(b []byte, token string) []byte {
 	return append(b, t.text[copied:]...)
 }
 
-func (t *tokenTemplate) size() int { return len(t.source) + len(t.text) + 4*len(t.places) }
+func (t *tokenTemplate) size() int {
+	if t == nil {
+		return 0
+	}
+	return len(t.source) + len(t.text) + 4*len(t.places)
+}
 
 // A templateCache holds the templates of the latest manifests. It finds them by their bytes, because an origin may send
-// each viewer another manifest under one URL and ETag.
+// each viewer another manifest under one URL and ETag. Such a manifest is not worth a template, so only the second
+// request for the same bytes makes one.
 type templateCache struct {
 	name string // of the query parameter
 	seed maphash.Seed
 
 	mu     sync.Mutex
-	byHash simplelru.LRUCache[uint64, *tokenTemplate]
+	byHash simplelru.LRUCache[uint64, *tokenTemplate] // nil after the first request
 	size   int
 }
 
@@ -73,24 +84,27 @@ func newTemplateCache(name string) *templateCache {
 	return c
 }
 
-// get returns the template of a manifest. It does not retain source.
-func (c *templateCache) get(source []byte, isMPD bool) *tokenTemplate {
+// appendWithToken appends a manifest to b, with the token in its URIs. It does not retain source.
+func (c *templateCache) appendWithToken(b, source []byte, token string, isMPD bool) []byte {
 	hash := maphash.Bytes(c.seed, source)
 	c.mu.Lock()
-	t, ok := c.byHash.Get(hash)
+	t, isRepeated := c.byHash.Get(hash)
 	c.mu.Unlock()
-	if ok && t.isMPD == isMPD && bytes.Equal(t.source, source) {
-		return t
+	if !isRepeated {
+		c.add(hash, nil)
+		return append(b, addToken(source, c.name, token, isMPD)...)
 	}
-	t = newTokenTemplate(source, c.name, isMPD)
-	c.add(hash, t)
-	return t
+	if t == nil || t.isMPD != isMPD || !bytes.Equal(t.source, source) {
+		t = newTokenTemplate(source, c.name, isMPD)
+		c.add(hash, t)
+	}
+	return t.appendTo(b, url.QueryEscape(token))
 }
 
 func (c *templateCache) add(hash uint64, t *tokenTemplate) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.byHash.Contains(hash) {
+	if known, _ := c.byHash.Peek(hash); known != nil {
 		return
 	}
 	c.byHash.Add(hash, t)

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -19,9 +18,8 @@ func FuzzTokenTemplate(f *testing.F) {
 	f.Add([]byte{}, "x.y")
 	c := newTemplateCache("token")
 	f.Fuzz(func(t *testing.T, text []byte, token string) {
-		formats := map[bool]func([]byte, string, string) []byte{false: addTokenToHLS, true: addTokenToMPD}
-		for isMPD, addToken := range formats {
-			got, want := c.get(text, isMPD).appendTo(nil, url.QueryEscape(token)), addToken(text, "token", token)
+		for _, isMPD := range []bool{false, false, true, true} { // the second request makes the template
+			got, want := c.appendWithToken(nil, text, token, isMPD), addToken(text, "token", token, isMPD)
 			if !bytes.Equal(got, want) {
 				t.Errorf("%q became %q, want %q", text, got, want)
 			}
@@ -80,17 +78,29 @@ func TestHitWithTokenFollowsTheBytes(t *testing.T) {
 
 func TestTokenTemplatesAreBounded(t *testing.T) {
 	next, m := newPlaylistHitter("")
-	for size, versions := range map[int]int{1: 2 * maxTemplates, 1 << 20: 20} {
+	heldAfter := func(size, versions, viewers int) (held int) {
 		for n := range versions {
 			next.text = fmt.Appendf(nil, "#%s\n%d.ts\n", strings.Repeat("a", size), n)
-			m.hitWithToken(signedRequest("x"), "x").Done(0)
+			for range viewers {
+				m.hitWithToken(signedRequest("x"), "x").Done(0)
+			}
 		}
-		held := 0
 		for _, template := range m.templates.byHash.Values() {
-			held += len(template.source) + len(template.text)
+			if template != nil {
+				held += len(template.source) + len(template.text)
+			}
 		}
-		if n := m.templates.byHash.Len(); n > maxTemplates || held > maxTemplateBytes {
-			t.Errorf("%d templates have %d bytes", n, held)
+		if n := m.templates.byHash.Len(); n > maxTemplates {
+			t.Errorf("%d templates", n)
+		}
+		return held
+	}
+	if held := heldAfter(100, 2*maxTemplates, 1); held != 0 {
+		t.Errorf("manifests that were each for one viewer hold %d bytes", held)
+	}
+	for size, versions := range map[int]int{1: 2 * maxTemplates, 1 << 20: 20} {
+		if held := heldAfter(size, versions, 2); held == 0 || held > maxTemplateBytes {
+			t.Errorf("the templates have %d bytes", held)
 		}
 	}
 }
