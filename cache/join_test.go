@@ -102,11 +102,11 @@ func TestJoinedFills(t *testing.T) {
 		{name: "private", origin: serveText(short, "Cache-Control", "private"),
 			way: wayDeferred, want: "200 ", requests: 5}, // the fill, and then each viewer's own
 		{name: "for the leader's cookie", origin: onlyFor("Cookie", "id=1"), leader: http.Header{"Cookie": {"id=1"}},
-			way: wayDeferred, want: "403 ", requests: 3},
+			way: wayDeferred, want: "403 ", requests: 6},
 		{name: "for the leader's login", origin: onlyFor("Authorization", "a"), leader: http.Header{"Authorization": {"a"}},
-			way: wayHandler, want: "403 ", requests: 2},
+			way: wayHandler, want: "403 ", requests: 5},
 		{name: "for the joiner's login", origin: onlyFor("Authorization", "a"), joiner: http.Header{"Authorization": {"a"}},
-			way: wayHandler, want: "200 ", requests: 2},
+			way: wayHandler, want: "200 ", requests: 5},
 	} {
 		var summaries [2][3]string
 		for i, canDefer := range []bool{false, true} {
