@@ -135,8 +135,12 @@ func (c *sizeClass) slotOf(b []byte, mustBeInUse bool) uint32 {
 	return uint32(slot)
 }
 
-// populate faults in the pages of b at once. Older kernels fault each page in on first use.
-func populate(b []byte) { unix.Madvise(b, unix.MADV_POPULATE_WRITE) }
+// populate faults in the pages of b at once. Older kernels fault each page in on first use. The call blocks no longer
+// than those faults would, so like them it does not involve the scheduler.
+func populate(b []byte) {
+	unix.RawSyscall(unix.SYS_MADVISE, uintptr(unsafe.Pointer(unsafe.SliceData(b))), uintptr(len(b)),
+		unix.MADV_POPULATE_WRITE)
+}
 
 // discard returns pages to the OS; they then read as zeros. It fails only under mlockall, where nothing can be returned
 // anyway.
