@@ -51,10 +51,6 @@ const maxWrite = 1 << 20
 
 // writeResult writes p to the viewer. The caller has set the deadline for its first maxWrite bytes.
 func (w *bodyWriter) writeResult(p *store.ReadResult) error {
-	if p.File != nil {
-		// Flush the header first. Otherwise net/http reads the start of the file to sniff its type.
-		_ = w.controller().Flush()
-	}
 	for left := p.N; left > 0; {
 		n, err := w.write(p, p.N-left, min(left, maxWrite))
 		w.sent += n

@@ -84,7 +84,10 @@ func (o *Object) openChunk(n int, off, want int64, m *BaseMetadata) (ReadResult,
 	if want >= 0 {
 		left = min(left, want-off)
 	}
-	if _, err = f.Seek(at, io.SeekCurrent); err == nil && left > 0 {
+	if at > 0 {
+		_, err = f.Seek(at, io.SeekCurrent)
+	}
+	if err == nil && left > 0 {
 		return ReadResult{File: f, N: left}, nil
 	}
 	f.Close() //nolint:errcheck // read-only

@@ -31,6 +31,8 @@ type conn struct {
 	isProxied bool           // it began with a PROXY header
 	hadTLS    bool           // its PROXY header says that the balancer has terminated TLS
 
+	precedesFile bool // what is written shares its packet with the file that follows; owned by the writing goroutine
+
 	transferred atomic.Uint64 // bytes read and written
 	written     atomic.Int64  // bytes written
 	closed      atomic.Bool
@@ -69,7 +71,15 @@ func (c *conn) Write(b []byte) (int, error) {
 		return 0, err
 	}
 	defer c.endWrite()
-	for n := 0; ; {
+	n := 0
+	if c.precedesFile {
+		n = tcp.WriteAhead(c.Conn, b)
+		c.Sent(n)
+		if n == len(b) {
+			return n, nil
+		}
+	}
+	for {
 		m, err := c.Conn.Write(b[n:])
 		c.Sent(m)
 		if n += m; !c.extendDeadline(int64(m), err) {
@@ -89,7 +99,7 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 		limited = &io.LimitedReader{R: r, N: math.MaxInt64}
 	}
 	socket, hasSendfile := c.Conn.(io.ReaderFrom)
-	if _, isFile := limited.R.(sendfileSource); !isFile || !hasSendfile {
+	if !isFile(r) || !hasSendfile {
 		return io.Copy(struct{ io.Writer }{c}, r)
 	}
 	if err := c.beginWrite(); err != nil {
@@ -107,6 +117,15 @@ func (c *conn) ReadFrom(r io.Reader) (n int64, err error) {
 			return n, err
 		}
 	}
+}
+
+// isFile reports whether r is a file, or a part of one.
+func isFile(r io.Reader) bool {
+	if limited, ok := r.(*io.LimitedReader); ok {
+		r = limited.R
+	}
+	_, ok := r.(sendfileSource)
+	return ok
 }
 
 func (c *conn) writePipe(p *tcp.Pipe) (n int64, err error) {

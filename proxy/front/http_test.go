@@ -8,6 +8,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -199,6 +200,33 @@ func TestSendfile(t *testing.T) {
 		w.Header().Set("Content-Length", "1048576")
 		io.Copy(w, file) //nolint:errcheck
 	})
+}
+
+// The header of an inline response waits for the file that follows it, and arrives also if no file does.
+func TestInlineHeaderBeforeFile(t *testing.T) {
+	name := filepath.Join(t.TempDir(), "segment.ts")
+	proxytest.Must(t, os.WriteFile(name, []byte("0123456789"), 0o600))
+	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
+		file, err := os.Open(name)
+		if err != nil {
+			t.Error(err)
+			return
+		}
+		defer file.Close()
+		n, _ := strconv.ParseInt(r.URL.RawQuery, 10, 64)
+		w.Header().Set("Content-Type", "video/mp2t")
+		w.Header().Set("Content-Length", r.URL.RawQuery)
+		io.CopyN(w, file, n)
+	}})
+	request := func(n int) string { return "GET /a.ts?" + strconv.Itoa(n) + " HTTP/1.1\r\nHost: edge\r\n\r\n" }
+	c := d.sendHTTP(t, request(1))
+	c.readHTTP()
+	for _, n := range []int{10, 0, 3} {
+		io.WriteString(c, request(n))
+		if res, body := c.readHTTP(); res.StatusCode != http.StatusOK || string(body) != "0123456789"[:n] {
+			t.Errorf("%d bytes: status %d, %q", n, res.StatusCode, body)
+		}
+	}
 }
 
 // The response to a request with an unread body arrives, because net/http can half-close the connection instead of

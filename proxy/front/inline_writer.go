@@ -206,7 +206,10 @@ func (w *inlineWriter) ReadFrom(r io.Reader) (int64, error) {
 	if !ok || w.length < 0 || w.isHead || !allowsBody(w.status) || w.needsType && !w.committed || w.c.hijacked {
 		return io.Copy(struct{ io.Writer }{w}, r)
 	}
-	if err := w.FlushError(); err != nil {
+	w.c.precedesFile = isFile(r) && w.written < w.length
+	err := w.FlushError()
+	w.c.precedesFile = false
+	if err != nil {
 		return 0, err
 	}
 	n, err := socket.ReadFrom(r)

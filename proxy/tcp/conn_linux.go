@@ -10,6 +10,8 @@ import (
 	"sync"
 	"syscall"
 	"unsafe"
+
+	"golang.org/x/sys/unix"
 )
 
 // Limits of one raw write.
@@ -62,7 +64,8 @@ var callPool = sync.Pool{New: func() any {
 func (a *syscallArgs) attempt(fd uintptr) (done bool) {
 	a.n, a.errno = 0, syscall.EINTR
 	for a.errno == syscall.EINTR {
-		n, _, errno := syscall.RawSyscall(a.trap, fd, uintptr(a.ptr), uintptr(a.size))
+		// Only sendto has a fourth argument.
+		n, _, errno := syscall.RawSyscall6(a.trap, fd, uintptr(a.ptr), uintptr(a.size), syscall.MSG_MORE, 0, 0)
 		a.n, a.errno = int(n), errno
 	}
 	if a.errno != 0 {
@@ -128,6 +131,18 @@ func (c *conn) write(x *syscallArgs) int {
 		return 0
 	}
 	return x.n
+}
+
+// WriteAhead writes as much of b as c accepts without blocking, and returns that length. The kernel holds those bytes
+// back for the next write, which must follow at once (MSG_MORE).
+func WriteAhead(c net.Conn, b []byte) int {
+	socket, ok := c.(*conn)
+	if !ok || len(b) == 0 {
+		return 0
+	}
+	x := callPool.Get().(*syscallArgs)
+	x.trap, x.ptr, x.size = unix.SYS_SENDTO, unsafe.Pointer(&b[0]), len(b)
+	return socket.write(x)
 }
 
 // WriteBuffers writes v to c, and removes the written bytes from v.

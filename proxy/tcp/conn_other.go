@@ -10,3 +10,6 @@ func Of(c net.Conn) net.Conn { return c }
 
 // WriteBuffers writes v to c, and removes the written bytes from v.
 func WriteBuffers(c net.Conn, v *net.Buffers) (int64, error) { return v.WriteTo(c) }
+
+// WriteAhead writes nothing, and returns 0.
+func WriteAhead(net.Conn, []byte) int { return 0 }
