@@ -127,7 +127,8 @@ var (
 // EscapePath escapes "%" and "?" in a decoded path, so that a key ID splits unambiguously into path and query. It
 // returns raw names unchanged.
 func EscapePath(name string) string {
-	if strings.ContainsAny(name, "%?") && !IsRaw(name) {
+	hasSpecial := strings.Contains(name, "%") || strings.Contains(name, "?") // faster than ContainsAny
+	if hasSpecial && !IsRaw(name) {
 		return pathEscaper.Replace(name)
 	}
 	return name

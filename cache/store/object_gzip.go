@@ -5,6 +5,7 @@ import (
 	"compress/gzip"
 	"context"
 	"io"
+	"sync"
 	"time"
 )
 
@@ -74,11 +75,16 @@ func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	}
 }
 
+// gzipWriters holds *gzip.Writer, of which each has 800 KiB of tables.
+var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+
 // compress compresses the bytes of r into a new chunk. It returns nil on a read error, or if no chunk is available
 // without waiting.
 func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
+	z := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(z)
+	z.Reset(&b)
 	for {
 		p, err := r.Next(ctx)
 		if err != nil {

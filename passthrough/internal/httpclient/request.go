@@ -47,7 +47,7 @@ func Send(t Transport, req *http.Request, w HeaderTimeout, release func()) (*htt
 		r.end()
 		return nil, r.wrapErr(err)
 	}
-	res.Body = r.wrapBody(res.Body)
+	res.Body = r.wrapBody(res.Body, res.ContentLength)
 	return res, nil
 }
 
@@ -139,18 +139,19 @@ func (r *inflightRequest) wrapErr(err error) error {
 }
 
 // wrapBody returns a response body that ends the request when it is finished or closed.
-func (r *inflightRequest) wrapBody(body io.ReadCloser) io.ReadCloser {
+func (r *inflightRequest) wrapBody(body io.ReadCloser, length int64) io.ReadCloser {
 	r.respBody = body
 	if rw, ok := body.(io.ReadWriteCloser); ok {
 		return &upgradedBody{rw, r}
 	}
-	return &Body{ReadCloser: body, inflightRequest: r}
+	return &Body{ReadCloser: body, inflightRequest: r, length: length}
 }
 
 // A Body is a response body that ends its request when it ends.
 type Body struct {
 	io.ReadCloser
 	*inflightRequest
+	length     int64  // from Content-Length, or -1
 	afterClose func() // may be nil
 	onBreak    func() // may be nil
 }
@@ -190,8 +191,11 @@ func (b *Body) Peek(n int, timeout time.Duration) ([]byte, error) {
 // readAhead reads once into p, up to its nth byte. It takes more of a body that has arrived whole, since that cannot
 // block.
 func (b *Body) readAhead(p *prefixedBody, n int, timeout time.Duration) error {
-	const minRoom = 512
-	p.ahead = slices.Grow(p.ahead, minRoom)
+	const minRoom, usualSize = 512, 4 << 10
+	if len(p.ahead) == cap(p.ahead) {
+		expected := int(min(b.length, int64(max(n, usualSize))))
+		p.ahead = slices.Grow(p.ahead, max(expected-len(p.ahead), minRoom))
+	}
 	room := p.ahead[len(p.ahead):cap(p.ahead)]
 	if !forward.IsBuffered(p.ReadCloser) {
 		room = room[:min(len(room), n-len(p.ahead))]
