@@ -44,15 +44,14 @@ func (r *testCache) reload(target string, header http.Header, canDefer bool) (su
 	})
 	if h != nil {
 		h.Wait(ctx)
+		defer h.Done(0)
 		if h.Deferred == nil {
-			defer h.Done(0)
 			text := slices.Concat(h.Header, bytes.Join(h.Body, nil))
 			res, err := http.ReadResponse(bufio.NewReader(bytes.NewReader(text)), nil)
 			proxytest.Must(r.t, err)
 			return describeResponse(res), wayFast
 		}
 		ctx, way = h.Deferred(ctx), wayDeferred
-		h.Done(0)
 	}
 	w := httptest.NewRecorder()
 	r.ServeHTTP(w, req.WithContext(ctx))

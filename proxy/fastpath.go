@@ -99,6 +99,7 @@ type FastResponse struct {
 	// about to become available, such as the next LL-HLS part.
 	Wait func(ctx context.Context)
 	// Deferred is set by a Wait that leaves the request to ServeHTTP after all. The caller then ignores Header and Body,
-	// calls Done with 0, and applies Deferred to the context of the request.
+	// applies Deferred to the context of the request, and calls Done with 0 after ServeHTTP, so that the viewer keeps its
+	// slot meanwhile.
 	Deferred func(context.Context) context.Context
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/tcp"
 )
 
@@ -290,7 +291,6 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	x.viewer.Secure, x.viewer.Certificate = c.records != nil, c.certName
 	if h := c.f.findHit(c.requestCtx, x, c); h != nil {
 		x.record.Protocol = "HTTP/1.1"
-		// A disconnect during a wait is noticed only afterward.
 		if err := c.f.sendHit(c.requestCtx, x, h, c); x.deferred == nil {
 			return n, err
 		}
@@ -304,6 +304,11 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 
 // writeHit implements hitWriter. It fails if the client stalls, but not if it is merely slow.
 func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64, err error) {
+	if h.Wait != nil {
+		if err := c.endWait(x, h); err != nil {
+			return 0, err
+		}
+	}
 	c.markServed()
 	c.l.hits.Add(1)
 	if len(x.rules) > 0 && x.record.Status == http.StatusNotModified {
@@ -322,6 +327,19 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64,
 	}
 	c.lastResponse = time.Now()
 	return max(sent-int64(len(h.Header)), 0), err
+}
+
+// endWait applies what has happened to the connection while a response was not ready. Nothing reads from it meanwhile,
+// which would take a goroutine. The cache records a viewer that has left a fill, as it does in ServeHTTP.
+func (c *fastPathConn) endWait(x *exchange, h *proxy.FastResponse) error {
+	if x.record.Cache != "" && c.tcp != nil && hasHungUp(c.tcp) {
+		x.record.Status = outcome.StatusClosed
+		return context.Canceled
+	}
+	if c.isClosing() { // the client must not send its next request here
+		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], "Connection: close\r\n\r\n"...)
+	}
+	return nil
 }
 
 // withoutContentType removes a Content-Type that a rule has added to a 304, as net/http does with HTTP/1.1.

@@ -28,7 +28,7 @@ type exchange struct {
 	isChecked   bool          // admission control has checked viewer
 	refusal     error         // the result of that check
 
-	deferred func(context.Context) context.Context // see proxy.FastResponse.Deferred
+	deferred *proxy.FastResponse // has left the request to ServeHTTP, and holds its place until that has ended
 
 	// These are for a hit.
 	request      proxy.FastRequest
@@ -50,6 +50,9 @@ func newExchange(remote netip.AddrPort, c *conn) *exchange {
 }
 
 func (x *exchange) release() {
+	if x.deferred != nil {
+		x.deferred.Done(0)
+	}
 	rules := x.rules[:0]
 	*x = exchange{}
 	x.rules = rules
@@ -136,8 +139,8 @@ func (f *Front) sendHit(ctx context.Context, x *exchange, h *proxy.FastResponse,
 		if err := ctx.Err(); err != nil { // the response may be that of a wait that was cut short
 			return err
 		}
-		x.deferred = h.Deferred
-		if x.deferred != nil {
+		if h.Deferred != nil {
+			x.deferred = h
 			return nil
 		}
 		x.trace.AwaitBody(time.Time{})
@@ -153,10 +156,10 @@ func (f *Front) sendHit(ctx context.Context, x *exchange, h *proxy.FastResponse,
 }
 
 func (f *Front) endHit(x *exchange, h *proxy.FastResponse, err error) {
-	h.Done(x.record.Bytes)
 	if x.deferred != nil {
 		return
 	}
+	h.Done(x.record.Bytes)
 	if err != nil {
 		x.record.Reason = cmp.Or(x.record.Reason, reasonOfWriteError(err))
 	}

@@ -102,7 +102,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 // the handler.
 func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange) {
 	if x.deferred != nil {
-		r = r.WithContext(x.deferred(r.Context()))
+		r = r.WithContext(x.deferred.Deferred(r.Context()))
 	}
 	answer := f.answerOf(r, x)
 	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {

@@ -137,7 +137,7 @@ type deferredKey struct{}
 // A deferringHitter leaves each request to ServeHTTP after a wait.
 type deferringHitter struct {
 	fakeHandler
-	done atomic.Int64
+	waits, done atomic.Int64
 }
 
 func (e *deferringHitter) ExtendedHandler() proxy.FastHandler { return e }
@@ -148,6 +148,7 @@ func (e *deferringHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	h := &proxy.FastResponse{Done: func(int64) { e.done.Add(1) }}
 	h.Wait = func(context.Context) {
+		e.waits.Add(1)
 		h.Deferred = func(ctx context.Context) context.Context { return context.WithValue(ctx, deferredKey{}, "waited") }
 	}
 	return h
@@ -157,7 +158,12 @@ func (e *deferringHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 func TestDeferredHits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &deferringHitter{}
-		e.http = func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Context().Value(deferredKey{})) }
+		e.http = func(w http.ResponseWriter, r *http.Request) {
+			if e.waits.Load() != e.done.Load()+1 && r.Context().Value(deferredKey{}) != nil {
+				t.Error("the viewer has lost its slot before ServeHTTP")
+			}
+			fmt.Fprint(w, r.Context().Value(deferredKey{}))
+		}
 		d, client := startHTTP2(t, e)
 		res, err := client.Get("https://edge/a")
 		proxytest.Must(t, err)
