@@ -63,6 +63,7 @@ func (g *Gate) policy() *reloadablePolicy { return g.current.Load() }
 // Cluster cannot be changed. Configure reads the files that o names, and changes nothing if it returns an error.
 func (g *Gate) Configure(o Options) error {
 	o.certificates, o.trusted, o.Ban, o.Cluster = g.o.certificates, g.o.trusted, g.o.Ban, g.o.Cluster
+	o.rules = g.o.rules
 	r, err := newPolicy(&o, g.policy(), g.log)
 	if err != nil {
 		return err

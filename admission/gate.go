@@ -77,7 +77,6 @@ type Gate struct {
 	refusals    refusalCounter
 	roster      *roster.Roster // may be nil
 	redirects   redirectTable
-	rules       func() *httprule.Set // may be nil
 
 	encoders, checkers *lru.Cache[netip.Addr, struct{}] // the clients that have published, or sent a health check
 	handshakeWaits     *lru.Cache[netip.Addr, time.Duration]
@@ -97,9 +96,10 @@ var (
 func New(cfg Config) (*Gate, error) {
 	g := &Gate{
 		o: cfg.Options, log: cfg.Log.Named("admission"), peers: cfg.Peers,
-		changed: make(chan struct{}, 1), alerts: cfg.Alerts, rules: cfg.Rules,
+		changed: make(chan struct{}, 1), alerts: cfg.Alerts,
 	}
 	g.o.certificates, g.o.trusted = cfg.Certificates, cfg.Trusted
+	g.o.rules = cfg.Rules
 	r, err := newPolicy(&g.o, nil, g.log)
 	if err != nil {
 		return nil, err
@@ -308,10 +308,10 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 
 // checkRules returns a refusal if a rule denies the stream at path.
 func (g *Gate) checkRules(path string) error {
-	if g.rules == nil {
+	if g.o.rules == nil {
 		return nil
 	}
-	return g.rules().Denial(path).Err()
+	return g.o.rules().Denial(path).Err()
 }
 
 // Explain sets the route and the query of v as Check would, and returns the kinds of credentials of which it needs one.

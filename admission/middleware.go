@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/playlist"
 )
 
@@ -20,13 +21,14 @@ type middleware struct {
 	tokenParams []string // query parameters that may carry a token
 	tokenParam  string   // query parameter added to playlist URIs; empty disables that
 	templates   *templateCache
+	rules       func() *httprule.Set // may be nil
 }
 
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
 func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, watches func(*proxy.Viewer) bool) proxy.Handler {
 	w := &middleware{
 		next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst,
-		tokenParams: o.credentials().TokenParameters(),
+		tokenParams: o.credentials().TokenParameters(), rules: o.rules,
 	}
 	switch o.Carry {
 	case "cookie":

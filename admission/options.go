@@ -10,6 +10,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/httprule"
 )
 
 // Options holds the -admission.* flags. A limit of 0 means no limit.
@@ -75,8 +76,9 @@ type Options struct {
 	// PerEdge limits the viewers that count at this edge, whatever Cluster is.
 	PerEdge int
 
-	certificates bool           // copied from Config.Certificates
-	trusted      []netip.Prefix // copied from Config.Trusted
+	certificates bool                 // copied from Config.Certificates
+	trusted      []netip.Prefix       // copied from Config.Trusted
+	rules        func() *httprule.Set // copied from Config.Rules
 }
 
 // Flags declares the -admission.* flags on fs.

@@ -18,6 +18,7 @@ import (
 	"weir/admission/internal/deflate"
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
+	"weir/proxy/httprule"
 	"weir/proxy/manifest"
 	"weir/proxy/manifesturi"
 )
@@ -108,7 +109,7 @@ var manifestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
 func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
-	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ","))
+	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ",")) && !m.hasNoTransformRule(r)
 	r = r.Clone(r.Context())
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
 		r.Header.Del(name)
@@ -122,6 +123,16 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	c.finish()
 	*buf = c.buf
 	manifestBuffers.Put(buf)
+}
+
+// hasNoTransformRule reports whether the front will add no-transform to the response.
+func (m *middleware) hasNoTransformRule(r *http.Request) bool {
+	if m.rules == nil {
+		return false
+	}
+	rules, added := m.rules().AppendMatches(nil, r.URL.Path), http.Header{}
+	httprule.Editor{Rules: rules, Viewer: proxy.ViewerFrom(r.Context())}.Edit(http.StatusOK, added)
+	return cachecontrol.Has(added, "no-transform")
 }
 
 // maxFastRewrite is the size in bytes of the longest playlist that gets a token on the fast path, which holds the whole

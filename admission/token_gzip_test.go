@@ -3,6 +3,7 @@ package admission
 import (
 	"bytes"
 	"compress/gzip"
+	"flag"
 	"fmt"
 	"io"
 	"net/http"
@@ -14,6 +15,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/httprule"
 	"weir/proxy/proxytest"
 )
 
@@ -75,6 +77,20 @@ func TestLongManifestWithTokenIsCompressed(t *testing.T) {
 	f("/a.m3u8", long, "gzip", http.Header{"Cache-Control": {"max-age=1, No-Transform"}}, "", "")
 	f("/a.m3u8", strings.Repeat("\n", maxFastRewrite), "gzip", nil, "", "") // as on the fast path
 	f("/a.m3u8", strings.Repeat("\n", maxFastRewrite+1), "gzip", nil, "gzip", varies)
+}
+
+func TestNoTransformRuleStopsCompression(t *testing.T) {
+	fs := flag.NewFlagSet("rules", flag.ContinueOnError)
+	rules := httprule.Flags(fs)
+	proxytest.Must(t, fs.Set("rule", "/raw/#response-header=Cache-Control: no-transform"))
+	next := modeFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, signedPlaylist(3600)) })
+	o := &Options{Carry: "query", rules: func() *httprule.Set { return rules }}
+	for path, want := range map[string]string{"/raw/a.m3u8": "", "/other/a.m3u8": "gzip"} {
+		rec, _ := getSigned(t, newMiddleware(next, o, newStreamIndex(), neverPlaying), path, "x", "gzip")
+		if got := rec.Result().Header.Get("Content-Encoding"); got != want {
+			t.Errorf("%s has the coding %q", path, got)
+		}
+	}
 }
 
 // Weir's own live and time-shift MPDs end with the time of the request, and still have one template.
