@@ -128,7 +128,7 @@ func reportsTLS(h *proxyproto.Header) bool {
 // dropBadProxyHeader closes a connection whose PROXY header could not be read. It is counted as malformed unless it
 // timed out without sending anything.
 func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
-	c.Close()
+	defer c.Close()
 	if !silent {
 		l.badProxyHeaders.Add(1)
 		l.log.Debug("invalid PROXY protocol header", zap.Stringer("from", c.RemoteAddr()), zap.Error(err))
