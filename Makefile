@@ -221,7 +221,7 @@ bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk an
 
 .PHONY: bench-audience
 bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit
-	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkAudience$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 40m ./cmd/weir/e2e/bench \
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkAudience$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 60m ./cmd/weir/e2e/bench \
 		-args $(if $(OLD),-old $(OLD))
 
 .PHONY: bench-crowd

@@ -3,9 +3,7 @@
 package bench
 
 import (
-	"crypto/hmac"
 	"crypto/md5"
-	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
 	"net/http/httptest"
@@ -17,12 +15,14 @@ import (
 	"testing"
 	"time"
 
+	"weir/admission"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )
 
 const (
 	audienceSecret  = "a-secret-for-this-benchmark-only-0123456789"
+	audienceKeys    = "k1 " + audienceSecret + "\n"
 	audienceProxies = "127.64.0.0/16" // contains every viewerAddr
 )
 
@@ -30,7 +30,7 @@ const (
 type audienceEdge struct {
 	name, addr string
 	pids       []int
-	playlist   func(viewer int) string // returns the path and query of the multivariant playlist
+	playlist   func(viewer, channel int) string // returns the path and query of the multivariant playlist
 	stop       func()
 	played     atomic.Int64 // the time.Duration of the media that all viewers have received
 }
@@ -53,7 +53,11 @@ func (r audienceRow) startEdges(b *testing.B, binaries map[string]string) (edges
 	for name, binary := range binaries {
 		edges = append(edges, r.startCache(f, name, binary))
 	}
-	edges = append(edges, r.startNginx(f))
+	if r.isRelayed {
+		edges = append(edges, startHAProxyEdge(f))
+	} else {
+		edges = append(edges, r.startNginx(f))
+	}
 	<-time.After(time.Second) // so that the memory of the startup is not charged to the viewers
 	return edges
 }
@@ -74,7 +78,7 @@ func (r audienceRow) startWeir(b *testing.B, name, binary string, flags ...strin
 func (r audienceRow) startSplitter(b *testing.B, name, binary string) *audienceEdge {
 	clip, rtmp := liveClip(b), proxytest.ClosedAddr(b)
 	e := r.startWeir(b, name, binary, "-rtmp", rtmp, "-publish", "/live/")
-	e.playlist = func(int) string { return "/live/s0/" + r.splitter }
+	e.playlist = func(int, int) string { return "/live/s0/" + r.splitter }
 	proxytest.WaitFor(b, name+" listens for RTMP", func() bool { return harness.Connect(rtmp) == nil })
 	load := newLiveLoad(b.Context())
 	b.Cleanup(load.stop)
@@ -87,10 +91,16 @@ func (r audienceRow) startCache(f *httpFixture, name, binary string) *audienceEd
 	if r.transport != overProxy {
 		flags = append(flags, "-tls.cert", f.cert, "-tls.key", f.key)
 	}
+	if r.stream.isVOD {
+		flags = append(flags, "-cache.memory=32MiB", "-cache.disk=1GiB", "-cache.dir", f.b.TempDir())
+	}
+	if r.isRelayed {
+		flags = append(flags, "-mode=passthrough")
+	}
 	playlist := unsignedPlaylist
 	if r.isSigned {
-		playlist = signForWeir
-		flags = append(flags, "-admission.keys", f.write(name+".keys", "k1 "+audienceSecret+"\n"),
+		playlist = func(viewer, channel int) string { return signForWeir(f.b, viewer, channel) }
+		flags = append(flags, "-admission.keys", f.write(name+".keys", audienceKeys),
 			"-admission.token-transport=query", "-log.access", f.dir+"/"+name+".log")
 	}
 	e := r.startWeir(f.b, name, binary, flags...)
@@ -98,9 +108,19 @@ func (r audienceRow) startCache(f *httpFixture, name, binary string) *audienceEd
 	return e
 }
 
-// startNginx runs nginx with its cache in RAM and the TLS cipher that Weir selects.
+func startHAProxyEdge(f *httpFixture) *audienceEdge {
+	addr := proxytest.ClosedAddr(f.b)
+	p := startMeasured(f.b, "haproxy", addr, f.haproxyCommand(addr, "option splice-response\n\toption forwardfor"))
+	return &audienceEdge{name: "haproxy", addr: addr, pids: []int{p.pid}, playlist: unsignedPlaylist, stop: p.stop}
+}
+
+// startNginx runs nginx with the TLS cipher that Weir selects. It caches live streams in RAM.
 func (r audienceRow) startNginx(f *httpFixture) *audienceEdge {
-	store, err := os.MkdirTemp("/dev/shm", "nginx")
+	parent := "/dev/shm"
+	if r.stream.isVOD {
+		parent = f.dir
+	}
+	store, err := os.MkdirTemp(parent, "nginx")
 	proxytest.Must(f.b, err)
 	f.b.Cleanup(func() { os.RemoveAll(store) })
 	e := &audienceEdge{name: "nginx", addr: proxytest.ClosedAddr(f.b), playlist: unsignedPlaylist}
@@ -147,22 +167,24 @@ func (r audienceRow) startNginx(f *httpFixture) *audienceEdge {
 	return e
 }
 
-func unsignedPlaylist(int) string { return modelPlaylist }
+func unsignedPlaylist(_, channel int) string { return modelPlaylist(channel) }
 
 // signForWeir puts a token in the query, which Weir adds to the URLs in its playlists.
-func signForWeir(viewer int) string {
-	claim := fmt.Appendf(nil, "weir1\nk1\n%d\n%s\n\n\n0\nuser%d", time.Now().Unix()+7200, modelFolder, viewer)
-	mac := hmac.New(sha256.New, []byte(audienceSecret))
-	mac.Write(claim)
-	encode := base64.RawURLEncoding.EncodeToString
-	return modelPlaylist + "?token=" + encode(claim) + "." + encode(mac.Sum(nil))
+func signForWeir(b *testing.B, viewer, channel int) string {
+	token, err := admission.Sign([]byte(audienceKeys), "", admission.Claim{
+		Path: modelFolder(channel), Until: time.Now().Add(2 * time.Hour), Subject: fmt.Sprint("user", viewer),
+	})
+	if err != nil {
+		b.Error(err)
+	}
+	return modelPlaylist(channel) + "?token=" + token
 }
 
 // signForNginx puts the signature in a path prefix, which relative URLs inherit.
-func signForNginx(viewer int) string {
+func signForNginx(viewer, channel int) string {
 	until := time.Now().Unix() + 7200 + int64(viewer)
-	sum := md5.Sum(fmt.Appendf(nil, "%d%s %s", until, modelFolder, audienceSecret))
-	return fmt.Sprintf("/%s/%d%s", base64.RawURLEncoding.EncodeToString(sum[:]), until, modelPlaylist)
+	sum := md5.Sum(fmt.Appendf(nil, "%d%s %s", until, modelFolder(channel), audienceSecret))
+	return fmt.Sprintf("/%s/%d%s", base64.RawURLEncoding.EncodeToString(sum[:]), until, modelPlaylist(channel))
 }
 
 // An edgeSample holds an edge's counters at one moment.

@@ -17,7 +17,7 @@ var audienceScale = flag.Float64("scale", 1, "the factor for the number of Bench
 
 const (
 	audienceSettleDelay = 4 * time.Second  // after the last viewer has arrived
-	audienceDuration    = 18 * time.Second // of one measurement; a multiple of every segment duration
+	audienceDuration    = 18 * time.Second // of one measurement
 )
 
 // An audienceTransport is the way in which viewers reach the edge.
@@ -37,6 +37,7 @@ type audienceRow struct {
 	stream    modelStream
 	hasVia    bool   // the proxy adds a Via header
 	isSigned  bool   // with signed URLs and an access log
+	isRelayed bool   // by pass-through, beside HAProxy
 	splitter  string // the splitter's playlist to play, instead of the origin's
 }
 
@@ -46,6 +47,8 @@ func audienceRows() []audienceRow {
 	lowLatency, dvr := tv, tv
 	lowLatency.parts = 6
 	dvr.window = 3600
+	channels := modelStream{kbits: map[string]int{"video": 500}, segment: 4 * time.Second, window: 6, channels: 200}
+	vod := modelStream{kbits: channels.kbits, segment: 2 * time.Second, window: 15, channels: 100, isVOD: true}
 	published := modelStream{segment: liveGOP}
 	return []audienceRow{
 		{name: "live-h2", viewers: 100, stream: tv},
@@ -57,6 +60,10 @@ func audienceRows() []audienceRow {
 		{name: "ll-h2", viewers: 40, stream: lowLatency},
 		{name: "ll-proxy", transport: overProxy, viewers: 80, stream: lowLatency},
 		{name: "dvr-h2", viewers: 80, stream: dvr},
+		{name: "dvr-signed-h2", viewers: 20, stream: dvr, isSigned: true},
+		{name: "channels-proxy", transport: overProxy, viewers: 300, stream: channels},
+		{name: "vod-proxy", transport: overProxy, viewers: 400, stream: vod},
+		{name: "pass-proxy", transport: overProxy, viewers: 150, stream: tv, isRelayed: true},
 		{name: "memory-h2", viewers: 1000, stream: radio},
 		{name: "memory-tls", transport: overTLS, viewers: 1000, stream: radio},
 		{name: "splitter-hls", transport: overProxy, viewers: 300, stream: published, splitter: "plain.m3u8"},
@@ -65,8 +72,8 @@ func audienceRows() []audienceRow {
 }
 
 // BenchmarkAudience measures what paced HLS viewers with Chromium's headers cost an edge. Weir, nginx, and another
-// build if -old is given, run at the same time, each with its own viewers. The splitter's rows run without nginx.
-// The origin and the players are models. The benchmark reports the medians of the rounds:
+// build if -old is given, run at the same time, each with its own viewers. Pass-through runs beside HAProxy, and
+// the splitter alone. The origin and the players are models. The benchmark reports the medians of the rounds:
 //
 //   - µs/viewer-s is the server's CPU time per second of media that a viewer receives. weir/nginx and weir/old are
 //     its ratios.
@@ -101,6 +108,9 @@ func (r audienceRow) measure(b *testing.B, binaries map[string]string) figures {
 	for _, e := range edges {
 		defer e.stop()
 	}
+	if r.stream.isVOD {
+		r.warm(b, edges)
+	}
 	empty := sampleEdges(b, edges)
 	leave := r.join(b, edges)
 	defer leave()
@@ -118,12 +128,31 @@ func (r audienceRow) measure(b *testing.B, binaries map[string]string) figures {
 		got[name+"-KiB/viewer"] = (after.kibibytes - empty[i].kibibytes) / float64(r.viewers)
 		got[name+"-%played"] = 100 * played / float64(r.viewers) / after.at.Sub(before[i].at).Seconds()
 	}
-	for _, peer := range []string{"nginx", "old"} {
+	for _, peer := range []string{"nginx", "haproxy", "old"} {
 		if cpu, ok := got[peer+"-µs/viewer-s"]; ok {
 			got["weir/"+peer] = got["weir-µs/viewer-s"] / cpu
 		}
 	}
 	return got
+}
+
+// warm fetches the VOD library through each edge, slowly enough for its disk.
+func (r audienceRow) warm(b *testing.B, edges []*audienceEdge) {
+	ctx, cancel := context.WithCancel(b.Context())
+	defer cancel()
+	var viewers sync.WaitGroup
+	defer viewers.Wait()
+	for _, e := range edges {
+		viewers.Go(func() {
+			v := r.newViewer(e, r.viewers)
+			for title := range r.stream.channels {
+				if err := v.playTitle(ctx, title, 0, 5*time.Millisecond); err != nil {
+					b.Errorf("%s: %v", e.name, err)
+					return
+				}
+			}
+		})
+	}
 }
 
 // join starts the viewers, and waits for the steady state. Any failed request fails the benchmark.

@@ -16,28 +16,32 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-const (
-	modelFolder   = "/ch0"
-	modelPlaylist = modelFolder + "/main.m3u8"
-)
+// modelFolder returns the folder of a channel or a VOD title.
+func modelFolder(channel int) string { return "/ch" + strconv.Itoa(channel) }
 
-// A modelStream describes a live HLS stream whose files follow from the clock.
+func modelPlaylist(channel int) string { return modelFolder(channel) + "/main.m3u8" }
+
+// A modelStream describes HLS streams whose files follow from the clock.
 type modelStream struct {
 	kbits   map[string]int // the bit rate of each track
 	segment time.Duration
 	window  int // segments in a playlist
 	parts   int // LL-HLS parts in a segment, or 0
+
+	channels int  // or VOD titles; 0 means 1
+	isVOD    bool // a title has window segments
 }
 
 // step returns the duration of the files that viewers fetch: parts if there are any, and otherwise segments.
 func (s modelStream) step() time.Duration { return s.segment / time.Duration(max(s.parts, 1)) }
 
-// timeOf returns when the stream has completed n steps.
-func (s modelStream) timeOf(n int) time.Time {
-	return time.Unix(1.7e9, 0).Add(s.step() * time.Duration(n))
+// timeOf returns when a channel has completed n steps. Channels are out of phase with each other.
+func (s modelStream) timeOf(channel, n int) time.Time {
+	phase := s.step() * time.Duration(channel) / time.Duration(max(s.channels, 1))
+	return time.Unix(1.7e9, 0).Add(s.step()*time.Duration(n) + phase)
 }
 
-// A modelOrigin serves modelPlaylist, and for each track a folder with index.m3u8 and the files that it lists.
+// A modelOrigin serves each modelPlaylist, and for each track a folder with index.m3u8 and the files that it lists.
 type modelOrigin struct {
 	modelStream
 	noise []byte
@@ -55,20 +59,21 @@ func (o *modelOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h.Set("Cache-Control", "max-age=3600")
 	h.Set("Access-Control-Allow-Origin", "*")
 	var body []byte
-	var steps int
+	var channel, steps int
+	fmt.Sscanf(r.URL.Path, "/ch%d/", &channel) // health checks have none
 	switch path.Base(r.URL.Path) {
 	case "main.m3u8":
 		body = o.multivariant()
 	case "index.m3u8":
-		steps = o.awaitReload(h, r)
-		body = gzipIfLong(h, r, o.mediaPlaylist(steps))
+		steps = o.awaitReload(h, r, channel)
+		body = gzipIfLong(h, r, o.mediaPlaylist(channel, steps))
 	default:
 		h.Set("Content-Type", "video/mp4")
 		body = o.noise[:o.kbits[path.Base(path.Dir(r.URL.Path))]*int(o.step().Milliseconds())/8]
 	}
-	etag := fmt.Sprintf(`"%x-%x"`, o.timeOf(steps).UnixMilli(), len(body))
+	etag := fmt.Sprintf(`"%x-%x"`, o.timeOf(channel, steps).UnixMilli(), len(body))
 	h.Set("Etag", etag)
-	h.Set("Last-Modified", o.timeOf(steps).UTC().Format(http.TimeFormat))
+	h.Set("Last-Modified", o.timeOf(channel, steps).UTC().Format(http.TimeFormat))
 	if strings.TrimPrefix(r.Header.Get("If-None-Match"), "W/") == etag {
 		w.WriteHeader(http.StatusNotModified)
 		return
@@ -78,8 +83,10 @@ func (o *modelOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (o *modelOrigin) multivariant() []byte {
-	if o.kbits["video"] == 0 {
-		return fmt.Appendf(nil, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=%d000\naudio/index.m3u8\n", o.kbits["audio"])
+	for track, kbits := range o.kbits {
+		if len(o.kbits) == 1 {
+			return fmt.Appendf(nil, "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=%d000\n%s/index.m3u8\n", kbits, track)
+		}
 	}
 	return fmt.Appendf(nil, `#EXTM3U
 #EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="a",NAME="English",DEFAULT=YES,URI="audio/index.m3u8"
@@ -89,17 +96,20 @@ video/index.m3u8
 }
 
 // awaitReload sets a media playlist's lifetime, and returns the completed steps after the wait of a blocking reload.
-func (o *modelOrigin) awaitReload(h http.Header, r *http.Request) (steps int) {
+func (o *modelOrigin) awaitReload(h http.Header, r *http.Request, channel int) (steps int) {
+	if o.isVOD {
+		return o.window
+	}
 	h.Set("Cache-Control", "max-age=1")
 	if msn, err := strconv.Atoi(r.FormValue("_HLS_msn")); err == nil {
 		part, _ := strconv.Atoi(r.FormValue("_HLS_part")) // 0 if it is missing
-		harness.SleepUntil(r.Context(), o.timeOf(msn*o.parts+part+1))
+		harness.SleepUntil(r.Context(), o.timeOf(channel, msn*o.parts+part+1))
 		h.Set("Cache-Control", "max-age=12")
 	}
-	return int(time.Since(o.timeOf(0)) / o.step())
+	return int(time.Since(o.timeOf(channel, 0)) / o.step())
 }
 
-func (o *modelOrigin) mediaPlaylist(steps int) []byte {
+func (o *modelOrigin) mediaPlaylist(channel, steps int) []byte {
 	perSegment := max(o.parts, 1)
 	end := steps / perSegment
 	b := fmt.Appendf(nil, "#EXTM3U\n#EXT-X-VERSION:7\n#EXT-X-TARGETDURATION:%.0f\n#EXT-X-MEDIA-SEQUENCE:%d\n",
@@ -110,8 +120,9 @@ func (o *modelOrigin) mediaPlaylist(steps int) []byte {
 	}
 	b = append(b, "#EXT-X-MAP:URI=\"init.mp4\"\n"...)
 	for n := (end - o.window) * perSegment; n < steps; n++ {
-		if n%perSegment == 0 {
-			b = fmt.Appendf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", o.timeOf(n).UTC().Format("2006-01-02T15:04:05.000Z"))
+		if n%perSegment == 0 && !o.isVOD {
+			date := o.timeOf(channel, n).UTC().Format("2006-01-02T15:04:05.000Z")
+			b = fmt.Appendf(b, "#EXT-X-PROGRAM-DATE-TIME:%s\n", date)
 		}
 		if o.parts > 0 && n/perSegment >= end-3 {
 			b = fmt.Appendf(b, "#EXT-X-PART:DURATION=%.3f,URI=\"part-%d.m4s\"\n", o.step().Seconds(), n)
@@ -122,6 +133,9 @@ func (o *modelOrigin) mediaPlaylist(steps int) []byte {
 	}
 	if o.parts > 0 {
 		b = fmt.Appendf(b, "#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"part-%d.m4s\"\n", steps)
+	}
+	if o.isVOD {
+		b = append(b, "#EXT-X-ENDLIST\n"...)
 	}
 	return b
 }

@@ -8,6 +8,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"math"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/url"
@@ -46,6 +48,7 @@ type pacedViewer struct {
 	client *browserClient
 	edge   *audienceEdge
 	id     int
+	stream modelStream
 	header []headerField
 	tracks int
 }
@@ -62,7 +65,7 @@ func (r audienceRow) newViewer(e *audienceEdge, id int) *pacedViewer {
 		header = append(header, headerField{"Via", "1.1 lb"})
 	}
 	client := &browserClient{from: from, to: e.addr, transport: r.transport, idle: make(chan *http1Conn, 6)}
-	return &pacedViewer{client: client, edge: e, id: id, header: header}
+	return &pacedViewer{client: client, edge: e, id: id, stream: r.stream, header: header}
 }
 
 // play plays all tracks until ctx is done or a request fails.
@@ -70,22 +73,67 @@ func (v *pacedViewer) play(ctx context.Context) error {
 	defer v.client.reader.Wait()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	target := v.edge.playlist(v.id)
-	text, _, err := v.fetchPlaylist(ctx, target, nil)
+	if v.stream.isVOD {
+		return v.playTitles(ctx)
+	}
+	playlists, err := v.open(ctx, v.id%max(v.stream.channels, 1))
 	if err != nil {
 		return err
 	}
-	renditions := renditionURI.FindAllStringSubmatch(text, -1)
-	v.tracks = len(renditions)
-	if v.tracks == 0 {
-		return fmt.Errorf("%s lists no media playlist", target)
-	}
+	v.tracks = len(playlists)
 	var tracks sync.WaitGroup
-	for _, match := range renditions {
-		tracks.Go(func() { cancel(v.playTrack(ctx, resolveURI(target, match[1]))) })
+	for _, playlist := range playlists {
+		tracks.Go(func() { cancel(v.playTrack(ctx, playlist)) })
 	}
 	tracks.Wait()
 	return context.Cause(ctx)
+}
+
+// open returns the request targets of a channel's media playlists.
+func (v *pacedViewer) open(ctx context.Context, channel int) (playlists []string, err error) {
+	target := v.edge.playlist(v.id, channel)
+	text, _, err := v.fetchPlaylist(ctx, target, nil)
+	for _, match := range renditionURI.FindAllStringSubmatch(text, -1) {
+		playlists = append(playlists, resolveURI(target, match[1]))
+	}
+	if err == nil && playlists == nil {
+		err = fmt.Errorf("%s lists no media playlist", target)
+	}
+	return playlists, err
+}
+
+// playTitles plays one VOD title after another. The most popular tenth of them gets a third of the plays.
+func (v *pacedViewer) playTitles(ctx context.Context) error {
+	random := rand.New(rand.NewPCG(2, uint64(v.id)))
+	for first := random.IntN(v.stream.window); ; first = 0 {
+		title := int(math.Pow(random.Float64(), 2) * float64(v.stream.channels))
+		if err := v.playTitle(ctx, title, first, v.stream.segment); err != nil {
+			return err
+		}
+	}
+}
+
+// playTitle fetches the segments of a title's only track, from the one with the index first, at an interval.
+func (v *pacedViewer) playTitle(ctx context.Context, title, first int, interval time.Duration) error {
+	playlists, err := v.open(ctx, title)
+	if err != nil {
+		return err
+	}
+	text, _, err := v.fetchPlaylist(ctx, playlists[0], nil)
+	if err != nil {
+		return err
+	}
+	files, _ := filesAfter(text, listedFile{})
+	due := time.Now()
+	for _, f := range files[first:] {
+		if _, err := v.fetch(ctx, resolveURI(playlists[0], f.uri), nil, io.Discard); err != nil {
+			return err
+		}
+		v.edge.played.Add(int64(f.duration))
+		due = due.Add(interval)
+		harness.SleepUntil(ctx, due)
+	}
+	return ctx.Err()
 }
 
 // playTrack fetches what is new in a playlist. It reloads the playlist once per segment, or twice if it is unchanged.

@@ -225,9 +225,13 @@ http {
 }
 
 func (f *httpFixture) startHAProxy() *cacheServer {
-	return serveCache(f.b, "haproxy", func(addr string) *exec.Cmd {
-		return exec.Command(harness.FindProgram(f.b, "haproxy", "haproxy"), "-db", "-f", f.write("haproxy.cfg",
-			fmt.Sprintf(`global
+	return serveCache(f.b, "haproxy", func(addr string) *exec.Cmd { return f.haproxyCommand(addr, "") })
+}
+
+// haproxyCommand returns an HTTP proxy at addr, with more directives for its listener.
+func (f *httpFixture) haproxyCommand(addr, directives string) *exec.Cmd {
+	return exec.Command(harness.FindProgram(f.b, "haproxy", "haproxy"), "-db", "-f", f.write("haproxy.cfg",
+		fmt.Sprintf(`global
 	nbthread 2
 	maxconn 1000
 defaults
@@ -239,6 +243,6 @@ defaults
 listen http
 	bind %s
 	server origin %s
-`, addr, f.origin)))
-	})
+	%s
+`, addr, f.origin, directives)))
 }
