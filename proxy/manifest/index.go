@@ -14,13 +14,16 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/host"
 	"weir/proxy/playlist"
 )
 
 const (
-	// MaxIndexBytes bounds the manifests and files of an Index, and MaxSubfolders its subfolders.
+	// MaxIndexBytes bounds the manifests and files of an Index on a large host, and MaxSubfolders its subfolders.
 	MaxIndexBytes = 64 << 20
 	MaxSubfolders = 1 << 14
+	// minIndexBytes leaves room for several of the longest manifests.
+	minIndexBytes = 8 << 20
 	// maxPath bounds a path that is kept, and maxNesting the manifests above a file, which may refer to each other.
 	maxPath, maxNesting = 1 << 10, 4
 	// These are the bytes of a manifest, a rendition and a file without their paths; see BenchmarkIndexMemory.
@@ -65,8 +68,9 @@ type Index struct {
 	// Parser is shared with the other readers of the manifests that are added.
 	Parser playlist.Parser
 
-	seed    maphash.Seed
-	renames atomic.Uint64
+	seed      maphash.Seed
+	maxWeight int // MaxIndexBytes, or less on a small host
+	renames   atomic.Uint64
 
 	mu         sync.Mutex
 	manifests  simplelru.LRUCache[string, *entry]
@@ -123,7 +127,7 @@ func (f folder) hasSeveralStreams() bool { return f.unnamed == 0 && max(f.playli
 // add counts a manifest n times.
 func (f *folder) add(name string, n int32) {
 	switch {
-	case IsUnnamed(name), strings.Contains(name, "/chunklist_w"): // Wowza has one for each viewer
+	case IsUnnamed(name), isFormName(name), strings.Contains(name, "/chunklist_w"): // Wowza has one for each viewer
 		f.unnamed += n
 	case playlist.Of(name) == playlist.MPD:
 		f.mpds += n
@@ -137,6 +141,12 @@ func IsUnnamed(name string) bool {
 	return slices.Contains([]string{"index", "master", "manifest", "playlist"}, TrimExt(path.Base(name)))
 }
 
+// isFormName reports whether a playlist is named after a form of its stream, as at ZLMediaKit and OvenMediaEngine.
+// Unlike IsUnnamed, it does not widen the scope of a token.
+func isFormName(name string) bool {
+	return slices.Contains([]string{"hls", "hls.fmp4", "llhls", "ts:playlist"}, TrimExt(path.Base(name)))
+}
+
 // TrimExt returns the Title that a manifest has in a folder with several streams.
 func TrimExt(name string) string { return strings.TrimSuffix(name, path.Ext(name)) }
 
@@ -144,6 +154,7 @@ func TrimExt(name string) string { return strings.TrimSuffix(name, path.Ext(name
 func NewIndex() *Index {
 	x := &Index{seed: maphash.MakeSeed(), folders: map[string]folder{}, files: map[uint64]listedFile{}}
 	x.live = map[*entry]*liveProgress{}
+	x.maxWeight = int(max(host.Budget(MaxIndexBytes), minIndexBytes))
 	x.manifests, _ = simplelru.NewLRU(math.MaxInt, x.forget) // fails only for a size below 1
 	x.subfolders, _ = simplelru.NewLRU[string, string](MaxSubfolders, nil)
 	return x
@@ -276,7 +287,7 @@ func (x *Index) Renames() uint64 { return x.renames.Load() }
 func (x *Index) Len() (subfolders, manifests, maxManifests int) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.subfolders.Len(), x.manifests.Len(), MaxIndexBytes / manifestWeight
+	return x.subfolders.Len(), x.manifests.Len(), x.maxWeight / manifestWeight
 }
 
 // folderOf returns the folder of a path, without a trailing slash unless it is "/".

@@ -303,6 +303,29 @@ func TestIndexIsBounded(t *testing.T) {
 	})
 }
 
+func TestFormsOfAStreamShareItsTitle(t *testing.T) {
+	for want, names := range map[string][2]string{
+		"/zlm/cam": {"/zlm/cam/hls", "/zlm/cam/hls.fmp4"}, "/ome/cam": {"/ome/cam/llhls", "/ome/cam/ts:playlist"},
+		"/flat/hls1": {"/flat/hls1", "/flat/hls2"},
+	} {
+		x := indexOf(names[0]+".m3u8", variants("a.m3u8"), names[1]+".m3u8", variants("b.m3u8"))
+		if got := x.Lookup(names[0] + ".m3u8").Title; got != want || IsUnnamed(names[0]+".m3u8") {
+			t.Errorf("%v: the title is %s, want %s", names, got, want)
+		}
+	}
+}
+
+func TestIndexOfASmallHost(t *testing.T) {
+	x := NewIndex()
+	x.maxWeight = minIndexBytes
+	for n := range 20_000 {
+		x.Add(fmt.Sprintf("/%d/m.m3u8", n), []byte(variants("lo.m3u8")))
+	}
+	if _, manifests, most := x.Len(); x.weight > minIndexBytes || manifests > most || manifests < most/2 {
+		t.Errorf("%d bytes, and %d of %d manifests", x.weight, manifests, most)
+	}
+}
+
 func TestEvictedVariantRejoinsItsStream(t *testing.T) {
 	x := indexOf("/a/m.m3u8", variants("lo.m3u8"))
 	x.manifests.Remove("/a/lo.m3u8")

@@ -224,7 +224,7 @@ func (x *Index) weigh(m *entry) {
 }
 
 func (x *Index) trim() {
-	for x.weight > MaxIndexBytes {
+	for x.weight > x.maxWeight {
 		x.manifests.RemoveOldest()
 	}
 }
