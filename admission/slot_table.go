@@ -52,6 +52,7 @@ type viewerSlotTable struct {
 
 	folderViewers map[string]int             // by httpSlotKey.stream
 	otherViewers  map[string]int             // by title; see otherTitle
+	heldPlaces    map[string]int             // likewise, including those that are not counted
 	renames       uint64                     // the last result of index.Renames
 	lastPlayed    map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
 }
@@ -68,8 +69,8 @@ func newSlotTable(o *Options, begin func(*viewerIdentity) error) *viewerSlotTabl
 		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
 		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}, onRemove: func(time.Time) {},
-		folderViewers: map[string]int{},
-		index:         manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
+		folderViewers: map[string]int{}, heldPlaces: map[string]int{},
+		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	l.idle.prev, l.idle.next = &l.idle, &l.idle

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -21,11 +20,12 @@ const (
 	maxOtherTitles = 64
 )
 
-// An otherTitle is a further stream in the folder of a slot that its client has recently requested.
+// An otherTitle is a further stream in the folder of a slot that its client has recently requested. The client keeps
+// its place there, since the request for another title may be that of a second player.
 type otherTitle struct {
 	title, top string
 	usedAt     time.Time
-	isCounted  bool
+	isCounted  bool // it is known to be played too, and so shows as a viewer
 }
 
 // hasTitle reports whether the slot needs no change for a request.
@@ -42,9 +42,11 @@ func (st *viewerSlotTable) play(p *viewerSlot, id *viewerIdentity, now time.Time
 	i := slices.IndexFunc(p.others, func(o otherTitle) bool { return o.title == id.stream })
 	isConcurrent := now.Sub(p.overlapSince) > overlapTimeout && now.Sub(p.playedAt) < overlapTimeout
 	mayCountAlready := !p.isCounted || p.hasMoved && p.top == "" // at another edge
-	isCounted := p.stream == id.stream || i >= 0 && p.others[i].isCounted
-	if !isCounted && !mayCountAlready {
-		if err := cmp.Or(st.checkKicked(id, now), st.checkStreamLimit(id)); err != nil {
+	if p.stream != id.stream && !mayCountAlready {
+		if err := st.checkKicked(id, now); err != nil {
+			return err
+		}
+		if err := st.checkStreamLimit(id); err != nil && i < 0 {
 			return err
 		}
 	}
@@ -58,6 +60,7 @@ func (st *viewerSlotTable) play(p *viewerSlot, id *viewerIdentity, now time.Time
 	}
 	if p.top != "" && len(p.others) < maxOtherTitles {
 		p.others = append(p.others, otherTitle{title: p.stream, top: p.top, usedAt: p.playedAt})
+		addCount(st.heldPlaces, p.stream, 1)
 	}
 	p.top, p.playedAt = id.top, now
 	st.setTitle(p, id.stream)
@@ -93,8 +96,12 @@ func (st *viewerSlotTable) countOther(o *otherTitle, isCounted bool) {
 
 func (st *viewerSlotTable) dropOthers(p *viewerSlot, isOver func(otherTitle) bool) {
 	p.others = slices.DeleteFunc(p.others, func(o otherTitle) bool {
-		st.countOther(&o, o.isCounted && !isOver(o))
-		return isOver(o)
+		if !isOver(o) {
+			return false
+		}
+		st.countOther(&o, false)
+		addCount(st.heldPlaces, o.title, -1)
+		return true
 	})
 }
 
@@ -132,7 +139,7 @@ func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
 }
 
 func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
-	viewers := st.otherViewers[id.stream]
+	viewers := st.heldPlaces[id.stream]
 	for _, path := range id.streams() {
 		viewers += st.clusterCount(countByStream, path)
 	}

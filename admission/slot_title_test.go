@@ -188,8 +188,25 @@ func TestViewerCannotReturnToAFullChannel(t *testing.T) {
 	withRosters(t, 1, false, []string{"-admission.per-stream=1"}, func(t *testing.T, c *rosterCluster) {
 		e := c.edges[0]
 		proxytest.Must(t, e.play(1, "/hls/a", "/hls/b"))
+		advance(overlapTimeout + 2*sampleInterval)
 		proxytest.Must(t, e.play(2, "/hls/a"))
 		wantFull(t, e.play(1, "/hls/a"))
+	})
+}
+
+// What looks like a switch may be a second player at the same address.
+func TestViewerKeepsItsPlaceBesideASecondPlayer(t *testing.T) {
+	withRosters(t, 1, false, []string{"-admission.per-stream=1"}, func(t *testing.T, c *rosterCluster) {
+		e := c.edges[0]
+		proxytest.Must(t, e.play(1, "/hls/a"))
+		for range 20 {
+			proxytest.Must(t, e.play(1, "/hls/b"))
+			wantFull(t, e.play(2, "/hls/a"))
+			advance(time.Second)
+			proxytest.Must(t, e.play(1, "/hls/a"))
+			wantFull(t, e.play(2, "/hls/b"))
+			advance(time.Second)
+		}
 	})
 }
 
