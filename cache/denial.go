@@ -170,7 +170,8 @@ func (v *viewerRequest) learnFromOwn(res *http.Response) {
 // followDenial takes the viewer's next step if the fill that it has led or joined has been denied, and otherwise
 // continues with the fill's result.
 func (v *viewerRequest) followDenial(p *lookupPass) step {
-	f, a, r := p.fill, p.request, &p.fill.result
+	f, a := p.fill, p.request
+	r := &f.result
 	switch {
 	case v.claim != nil:
 		return v.followChecked(p)

@@ -102,7 +102,8 @@ func (v *viewerRequest) beginDocument() {
 
 // useDocument is the end of lookUp for a document.
 func (v *viewerRequest) useDocument(q *lookupRequest, p *lookupPass) step {
-	c, o, m := v.c, p.object, p.meta
+	c := v.c
+	o, m := p.object, p.meta
 	if o == nil && c.awaitDiskScan(v.req) {
 		return stepLookup
 	}

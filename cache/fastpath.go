@@ -268,7 +268,8 @@ func (h *fastPathResponse) lend() bool {
 // most an eighth of the RAM tier, so that slow viewers leave room for new objects. Extended requests leave half of that
 // to the others. An object that several hits pin whole counts once.
 func (h *fastPathResponse) reserve(isExtended bool) bool {
-	c, b, m := h.cache, &h.plan, h.meta
+	c := h.cache
+	b, m := &h.plan, h.meta
 	h.reserved = m.Size
 	if b.form() == rangeForm {
 		r := b.ranges[0]

@@ -127,7 +127,9 @@ func (h *fastPathResponse) wait(ctx context.Context) {
 
 // serveFilled sets the response from a finished fill as from a hit, and reports whether that was possible.
 func (h *fastPathResponse) serveFilled(q *lookupRequest, fill *cacheFill) bool {
-	c, o, now := h.cache, fill.publicObject(), time.Now()
+	c := h.cache
+	o := fill.publicObject()
+	now := time.Now()
 	if o == nil {
 		return false
 	}

@@ -141,7 +141,8 @@ func WriteAhead(c net.Conn, b []byte) int {
 		return 0
 	}
 	x := callPool.Get().(*syscallArgs)
-	x.trap, x.ptr, x.size = unix.SYS_SENDTO, unsafe.Pointer(&b[0]), len(b)
+	x.trap = unix.SYS_SENDTO
+	x.ptr, x.size = unsafe.Pointer(&b[0]), len(b)
 	return socket.write(x)
 }
 
