@@ -1,5 +1,5 @@
-// Package cgroup locates the control groups of this process (cgroups(7)), whose files hold its resource limits. On
-// systems other than Linux it finds none.
+// Package cgroup locates the control groups of this process (cgroups(7)), and reads their limits. On systems other
+// than Linux it finds none.
 package cgroup
 
 import (
