@@ -215,6 +215,9 @@ func (g *Gate) Declaration(stream string) declaration.Stream { return g.streams.
 // isWatching reports whether a slot receives media, unlike a publisher or a client that has fetched only a page, an
 // icon or a health check. An open response may be a radio stream. table.mu must be held.
 func (v *viewerSlot) isWatching() bool {
+	if v.isForPages {
+		return false
+	}
 	if v.download && v.open == 0 {
 		return isStandalone(playlist.Of(v.stream))
 	}

@@ -73,7 +73,7 @@ func (g *Gate) Configure(o Options) error {
 	g.connections.configure(o.connLimits(host.OpenFileLimit(), host.Memory()))
 	g.shedder.SetLimits(o.shedLimits())
 	if g.handler != nil {
-		g.handler.Store(newMiddleware(g.next, &o, g.streams, g.isPlaying))
+		g.handler.Store(newMiddleware(g.next, &o, g.streams, g))
 	}
 	proxy.Notify(g.changed)
 	return nil

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/netip"
@@ -75,6 +76,8 @@ type Gate struct {
 	streams     *proxiedStreams
 	slots       *viewerSlotTable
 	refusals    refusalCounter
+	waits       prometheus.Histogram
+	pages       sync.Map       // the *pageRequest of each *proxy.Viewer that has one in progress
 	roster      *roster.Roster // may be nil
 	redirects   redirectTable
 
@@ -135,7 +138,7 @@ func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
 	g.next, g.handler = next, &reloadableHandler{disconnected: g.releaseContinuous}
 	g.resolver, _ = next.(proxy.Resolver)
 	g.ladders, _ = next.(proxy.LadderResolver)
-	g.handler.Store(newMiddleware(next, &g.o, g.streams, g.isPlaying))
+	g.handler.Store(newMiddleware(next, &g.o, g.streams, g))
 	if _, ok := next.(proxy.FastHandler); ok {
 		return reloadableFastHandler{g.handler}
 	}
@@ -223,6 +226,9 @@ func (g *Gate) accept(a netip.Addr, memory int64) (leave func(), err error) {
 	}
 	if err == nil {
 		leave, err = g.connections.acquire(a, memory, g.hasPriority(a))
+	}
+	if r, ok := errors.AsType[*proxy.Refusal](err); ok && r.Reason == proxy.Full {
+		g.shedder.NoteRefusal(fmt.Sprint(r.Err))
 	}
 	return leave, g.countRefusal(err)
 }
@@ -361,7 +367,10 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 		}
 		return slotlessTicket{}, nil
 	}
-	t, err := g.takeSlot(ctx, v)
+	if page := g.pageRequestOf(v); page != nil && !v.Route.Exists { // the splitter may have found a stream since
+		return page.admit(ctx)
+	}
+	t, err := g.takeSlot(ctx, v, g.identify)
 	if err == nil && v.Publish {
 		g.encoders.Add(addresses.Client(v.Addr.Addr()), struct{}{})
 	}
@@ -371,14 +380,17 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 	return t, err
 }
 
-func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
+// An identifyFunc returns the slot that a viewer needs.
+type identifyFunc func(*proxy.Viewer) viewerIdentity
+
+func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer, identify identifyFunc) (proxy.Ticket, error) {
 	req := newAdmittedViewer(ctx, v)
 	if c, ok := v.Grant.(*credentials.Grant); ok && v.Protocol != "http" { // the grant may have expired since Check
 		if err := c.Authorize(v, time.Now()); err != nil {
 			return nil, g.logRefusal(v, err)
 		}
 	}
-	id := g.identify(v)
+	id := identify(v)
 	p, estimated := g.slots.reuse(&id)
 	if estimated && id.rate > 0 {
 		g.slots.correctEstimate(p, id.rate)
@@ -386,7 +398,7 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 	if p != nil {
 		return p.ticket(req), nil
 	}
-	p, err := g.admitOrRedirect(ctx, v, req)
+	p, err := g.admitOrRedirect(ctx, v, req, identify)
 	if err != nil {
 		return nil, err
 	}
@@ -394,10 +406,13 @@ func (g *Gate) takeSlot(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, err
 }
 
 // admitOrRedirect returns a slot for a viewer that has none to reuse, or else a redirect or a refusal.
-func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admittedViewer) (*viewerSlot, error) {
+func (g *Gate) admitOrRedirect(
+	ctx context.Context, v *proxy.Viewer, req admittedViewer, identify identifyFunc,
+) (*viewerSlot, error) {
 	admit := func(hasWaited bool) (*viewerSlot, error) {
-		id := g.identify(v) // a claim may come with the folders of its stream
-		id.hasWaited, id.isAwaited = hasWaited, g.isAwaitedEncoder(v)
+		id := identify(v) // a claim may come with the folders of its stream
+		id.hasWaited = id.hasWaited || hasWaited
+		id.isAwaited = g.isAwaitedEncoder(v)
 		return g.slots.admit(&id, req, time.Now())
 	}
 	// A request for a segment is hardly a viewer's first, and is redirected only in place of a refusal.
@@ -414,7 +429,11 @@ func (g *Gate) admitOrRedirect(ctx context.Context, v *proxy.Viewer, req admitte
 	}
 	if errors.Is(err, errMustWait) {
 		if err = g.awaitCPU(ctx, v.Addr.Addr()); err == nil {
+			turn := time.Now()
 			p, err = admit(true)
+			if err == nil && p.since.Before(turn) && !p.isContinuous { // another request has taken the slot
+				g.shedder.Viewers.Refund(turn)
+			}
 		}
 	}
 	if err == nil {

@@ -20,6 +20,8 @@ func (g *Gate) identify(v *proxy.Viewer) viewerIdentity {
 	} else {
 		id.ladder = v.Ladder
 	}
+	isSession := v.Protocol == "rtsp" || v.Protocol == "rtmp"
+	id.isContinuous = !v.Publish && (isSession || (v.Route.Exists && v.Route.Kind == proxy.RouteContinuous))
 	if v.Protocol != "http" || v.Publish {
 		return id
 	}

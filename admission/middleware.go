@@ -14,8 +14,8 @@ import (
 type middleware struct {
 	next        proxy.Handler
 	streams     *proxiedStreams
-	isPlaying   func(*proxy.Viewer) bool // reports whether the viewer plays the stream of the file's folder
-	pace        proxy.BitRate            // 0 disables pacing
+	viewers     viewerTracker
+	pace        proxy.BitRate // 0 disables pacing
 	burst       proxy.Bytes
 	cookie      string   // name of the token cookie; empty disables it
 	tokenParams []string // query parameters that may carry a token
@@ -24,10 +24,16 @@ type middleware struct {
 	rules       func() *httprule.Set // may be nil
 }
 
+// A viewerTracker is the part of a Gate that the middleware needs.
+type viewerTracker interface {
+	isPlaying(*proxy.Viewer) bool
+	beginPage(*proxy.Viewer, playlist.Kind) *pageRequest
+}
+
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
-func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, watches func(*proxy.Viewer) bool) proxy.Handler {
+func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, viewers viewerTracker) proxy.Handler {
 	w := &middleware{
-		next: next, streams: s, isPlaying: watches, pace: o.Pace, burst: o.Burst,
+		next: next, streams: s, viewers: viewers, pace: o.Pace, burst: o.Burst,
 		tokenParams: o.credentials().TokenParameters(), rules: o.rules,
 	}
 	switch o.Carry {
@@ -58,7 +64,24 @@ func (m *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 		m.serveWithToken(rw, r, token)
 		return
 	}
+	if page := m.beginPage(r, v); page != nil {
+		m.servePage(&pageWriter{ResponseWriter: rw, req: r, page: page}, r)
+		return
+	}
 	m.serve(rw, r)
+}
+
+func (m *middleware) beginPage(r *http.Request, v *proxy.Viewer) *pageRequest {
+	if hasMediaSession(r) {
+		return nil
+	}
+	return m.viewers.beginPage(v, kindOf(v, r.URL.Path))
+}
+
+func (m *middleware) servePage(w *pageWriter, r *http.Request) {
+	defer w.page.end()
+	defer w.finish()
+	m.serve(w, r)
 }
 
 func (m *middleware) serve(rw http.ResponseWriter, r *http.Request) {
@@ -105,7 +128,7 @@ func kindOf(v *proxy.Viewer, path string) playlist.Kind {
 // viewers.
 func (m *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
 	return m.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
-		!(k == playlist.Numbered && m.isPlaying(v))
+		!(k == playlist.Numbered && m.viewers.isPlaying(v))
 }
 
 // A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
@@ -128,6 +151,9 @@ func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	}
 	if k.IsManifest() {
 		return m.hitManifest(p)
+	}
+	if page := m.viewers.beginPage(p.Viewer, k); page != nil {
+		return m.hitPage(p, page)
 	}
 	return p.OfferTo(m.hitter)
 }

@@ -18,6 +18,7 @@ import (
 	"weir/admission/credentials"
 	"weir/proxy"
 	"weir/proxy/manifest"
+	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 )
 
@@ -420,8 +421,14 @@ func BenchmarkWrapPassthrough(b *testing.B) {
 	hit("playlist", "/live/cam/index.m3u8", w.(proxy.FastHandler))
 }
 
-// neverPlaying is an isPlaying function that is false for every viewer.
-func neverPlaying(*proxy.Viewer) bool { return false }
+// A playingFunc is a viewerTracker that takes no request for a page.
+type playingFunc func(*proxy.Viewer) bool
+
+func (f playingFunc) isPlaying(v *proxy.Viewer) bool { return f(v) }
+
+func (playingFunc) beginPage(*proxy.Viewer, playlist.Kind) *pageRequest { return nil }
+
+var neverPlaying = playingFunc(func(*proxy.Viewer) bool { return false })
 
 func gzipped(text string) string {
 	var b strings.Builder

@@ -3,6 +3,7 @@ package admission
 import (
 	"cmp"
 	"context"
+	"errors"
 	"net/netip"
 	"slices"
 	"time"
@@ -26,6 +27,9 @@ const (
 // errMustWait says that a new viewer is within all limits, but has to wait for CPU.
 var errMustWait = &proxy.Refusal{Reason: proxy.Overloaded}
 
+// errGaveUp is the result for a client that has left while it waited.
+var errGaveUp = refuse(proxy.Overloaded, "the client has stopped waiting for cpu")
+
 var _ optional.ConnPrioritizer = (*Gate)(nil)
 
 // checkNewViewer applies load shedding, pacing and rate limits. It is called for each new viewer that is within the
@@ -35,6 +39,9 @@ func (g *Gate) checkNewViewer(id *viewerIdentity) error {
 		return refuseForLoad(reason)
 	}
 	rates, now := g.policy().rates, time.Now()
+	if id.hasSlot {
+		rates = nil
+	}
 	if err := rates.check(id.client, now); err != nil {
 		return err
 	}
@@ -57,7 +64,10 @@ func refuseForLoad(reason string) *proxy.Refusal {
 	return refuseWithRetry(proxy.Overloaded, reason, 5*time.Second, 10*time.Second)
 }
 
-func (g *Gate) refuseForCPU() error {
+func (g *Gate) refuseForCPU(ctx context.Context) error {
+	if errors.Is(ctx.Err(), context.Canceled) {
+		return errGaveUp
+	}
 	return refuseForLoad(cmp.Or(g.shedder.Reason(), "no cpu is left for a new viewer (-admission.shed-cpu)"))
 }
 
@@ -65,11 +75,14 @@ func (g *Gate) refuseForCPU() error {
 func (g *Gate) awaitCPU(ctx context.Context, a netip.Addr) error {
 	waited, _ := g.handshakeWaits.Peek(a)
 	g.handshakeWaits.Remove(a)
+	defer g.observeWait(time.Now())
 	if !g.shedder.Viewers.Await(ctx, waited) {
-		return g.refuseForCPU()
+		return g.refuseForCPU(ctx)
 	}
 	return nil
 }
+
+func (g *Gate) observeWait(began time.Time) { g.waits.Observe(time.Since(began).Seconds()) }
 
 // AwaitHandshake implements [optional.ConnPrioritizer].
 func (g *Gate) AwaitHandshake(ctx context.Context, a netip.Addr) error {
@@ -78,8 +91,9 @@ func (g *Gate) AwaitHandshake(ctx context.Context, a netip.Addr) error {
 		return nil
 	}
 	began := time.Now()
+	defer g.observeWait(began)
 	if !g.shedder.Handshakes.Await(ctx, 0) && !g.hasPriority(a) { // it may have been admitted on another connection
-		return g.countRefusal(g.refuseForCPU())
+		return g.countRefusal(g.refuseForCPU(ctx))
 	}
 	g.handshakeWaits.Add(a, time.Since(began))
 	return nil
@@ -118,7 +132,10 @@ func (g *Gate) IsStarved() bool { return g.shedder.IsStarved() }
 func (st *viewerSlotTable) audience() shed.Audience {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	return shed.Audience{Viewers: st.counted, Batched: st.batched, Prebuffered: st.prebuffered}
+	return shed.Audience{
+		Viewers: st.counted - st.visitors + st.parallel, Continuous: st.continuous + st.parallel,
+		Batched: st.batched, Prebuffered: st.prebuffered,
+	}
 }
 
 // countPrebuffer notes how far a viewer's first requests for segments are ahead of real time. Half a segment is left

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"context"
 	"net/netip"
 	"strings"
 	"testing"
@@ -34,7 +35,7 @@ func TestOverloadRefusesNewViewers(t *testing.T) {
 func runWithCPU(t *testing.T, g *Gate, usage float64) {
 	began := time.Now()
 	g.shedder.MeasureCPU = func(now time.Time) shed.CPUSample {
-		return shed.CPUSample{Used: time.Duration(usage * float64(now.Sub(began))), Allowed: 1, Available: 1}
+		return shed.CPUSample{Used: time.Duration(usage * float64(now.Sub(began))), Allowed: 1}
 	}
 	go g.shedder.Run(t.Context())
 	advance(7 * time.Second)
@@ -61,6 +62,57 @@ func TestNewcomersWaitForCPU(t *testing.T) {
 	}
 	f(false, true)
 	f(true, false)
+}
+
+// Each FLV response of one address is paced, and its HLS requests are not.
+func TestContinuousResponsesOfOneAddressArePaced(t *testing.T) {
+	for kind, want := range map[proxy.RouteKind]int{proxy.RouteContinuous: 50, proxy.RouteSegmented: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			g := newTestGate(t)
+			runWithCPU(t, g, 0.9)
+			began := time.Now()
+			var tickets []proxy.Ticket
+			for range 50 {
+				v := proxytest.NewViewer("http", "/live/a.flv", 1)
+				v.Route = proxy.Route{Kind: kind, Stream: "/live/a", Exists: true}
+				ticket, err := g.Admit(t.Context(), v)
+				proxytest.Must(t, err)
+				tickets = append(tickets, ticket)
+			}
+			waited := time.Since(began)
+			if a := g.slots.audience(); a.Viewers != want || (waited > 0) != (want > 1) {
+				t.Errorf("route %d: %+v after %v", kind, a, waited)
+			}
+			tickets[0].Close()
+			g.slots.kick(formatID(g.slots.lastID), time.Now())
+			for _, ticket := range tickets[1:] {
+				ticket.Close()
+			}
+			if a := g.slots.audience(); a != (shed.Audience{}) {
+				t.Errorf("route %d: %+v are left", kind, a)
+			}
+		})
+	}
+}
+
+// The status reports a refusal at the connection limit, but not a client that has given up.
+func TestRefusalsForLoadAreReported(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGate(t, "-admission.connections=1")
+		runWithCPU(t, g, 0.5)
+		for g.shedder.Viewers.TryTake() {
+		}
+		left, cancel := context.WithCancel(t.Context())
+		cancel()
+		if _, err := g.Admit(left, proxytest.NewViewer("http", livePlaylist, 1)); err == nil || g.shedder.Status().Shedding {
+			t.Errorf("a client that has left: %v, %+v", err, g.shedder.Status())
+		}
+		g.Accept(addr4(1))
+		g.Accept(addr4(2))
+		if s := g.shedder.Status(); !s.Shedding || !strings.Contains(s.Why, "connection limit") {
+			t.Errorf("after a refusal: %+v", s)
+		}
+	})
 }
 
 func TestPrebufferIsCounted(t *testing.T) {

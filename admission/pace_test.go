@@ -59,7 +59,7 @@ func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
 		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(),
-			func(*proxy.Viewer) bool { return watches }).(*middleware)
+			playingFunc(func(*proxy.Viewer) bool { return watches })).(*middleware)
 		if got := w.canPace(&proxy.Viewer{}, playlist.Of(path)); got != want {
 			t.Errorf("%s, watches %v: paced %v", path, watches, got)
 		}
@@ -74,7 +74,7 @@ func TestPaceNumbered(t *testing.T) {
 // A chunk reaches the viewer before the pause that follows it, however small it is.
 func TestPacedChunksAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), nil).(*middleware)
+		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), neverPlaying).(*middleware)
 		rec := httptest.NewRecorder()
 		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil))
 		w.Header().Set("Content-Length", strconv.Itoa(3*minChunk))

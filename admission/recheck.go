@@ -29,6 +29,7 @@ type admittedViewer struct {
 	port        uint16
 	altAddr     *netip.Addr // from proxy.Viewer.Otherwise
 	protocol    string
+	user        string        // the requests on a slot for pages may have several
 	userAgent   string        // at most maxUserAgent bytes
 	inUsersFile bool          // from credentials.Grant.Listed
 	tokenID     string        // from credentials.Grant.TokenID
@@ -40,20 +41,20 @@ func newAdmittedViewer(ctx context.Context, v *proxy.Viewer) admittedViewer {
 	return admittedViewer{
 		addr: v.Addr.Addr(), altAddr: v.Otherwise, inUsersFile: ok && c.Listed, served: proxy.StopperFrom(ctx),
 		userAgent: v.UserAgent[:min(len(v.UserAgent), maxUserAgent)], protocol: v.Protocol, tokenID: tokenID(v),
-		port: v.Addr.Port(),
+		port: v.Addr.Port(), user: v.Subject,
 	}
 }
 
 // isStillAllowed reports whether an admitted viewer may stay: its address is neither denied nor manually banned, its
 // user still exists, and its token is not revoked. Limits and token expiry apply only at admission.
-func (g *Gate) isStillAllowed(w *admittedViewer, subject string) bool {
+func (g *Gate) isStillAllowed(w *admittedViewer) bool {
 	if !g.IsAddressAllowed(w.addr) || w.altAddr != nil && !g.IsAddressAllowed(*w.altAddr) {
 		return false
 	}
 	if g.tokens.isRevoked(w.tokenID) {
 		return false
 	}
-	return !w.inUsersFile || g.policy().credentials.HasUser(subject)
+	return !w.inUsersFile || g.policy().credentials.HasUser(w.user)
 }
 
 // IsAddressAllowed reports whether an address is neither denied nor manually banned.
@@ -86,20 +87,18 @@ func (st *viewerSlotTable) len() int {
 // recheckBatch checks whether the viewers in the last recheckBatchSize of the first n slots are still allowed. For
 // those that are not, it frees idle HTTP slots and returns the sessions and responses that the caller must end.
 // Iterating backward is safe because a removed slot is replaced by the last one, which has been checked.
-func (st *viewerSlotTable) recheckBatch(
-	n int, isAllowed func(w *admittedViewer, subject string) bool,
-) (served []proxy.Stopper) {
+func (st *viewerSlotTable) recheckBatch(n int, isAllowed func(*admittedViewer) bool) (served []proxy.Stopper) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	n = min(n, len(st.slots))
 	for _, p := range slices.Backward(st.slots[max(n-recheckBatchSize, 0):n]) {
 		for v := p.requests; v != nil; v = v.next {
-			if !isAllowed(&v.admittedViewer, p.subject) {
+			if !isAllowed(&v.admittedViewer) {
 				served = append(served, v.served)
 			}
 		}
 		switch {
-		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.admittedViewer, p.subject):
+		case p.key != (httpSlotKey{}) && p.open > 0, isAllowed(&p.admittedViewer):
 		case p.key != (httpSlotKey{}):
 			st.remove(p)
 		case p.served != nil:

@@ -28,6 +28,7 @@ type viewerSlot struct {
 
 	// table.mu guards the fields below.
 	released   bool
+	isReplaced bool          // see viewerIdentity.successorOf
 	isCounted  bool          // false for a guest, which another edge counts
 	hasMoved   bool          // another edge had admitted the viewer
 	enrolled   roster.Viewer // zero without a roster
@@ -49,6 +50,8 @@ type viewerSlot struct {
 	seen       time.Time      // end of the last request
 	prev, next *viewerSlot    // links in the idle list; nil while a request is open
 	index      int            // position in table.slots
+
+	streamPath string // see viewerSlotTable.notePath
 
 	others       []otherTitle
 	overlapSince time.Time // since when there are others
@@ -74,8 +77,12 @@ type viewerIdentity struct {
 
 	token tokenRef // in a slot, that of the latest request; guarded like download
 
-	hasWaited bool // for CPU, and has been given its turn
-	isAwaited bool // see Gate.isAwaitedEncoder
+	isForPages   bool        // see pagesStream
+	isContinuous bool        // see shed.Audience
+	successorOf  *viewerSlot // the client's slot for pages, which a new one replaces; nil in a slot
+	hasSlot      bool        // so its arrival has been counted
+	hasWaited    bool        // for CPU, and has been given its turn
+	isAwaited    bool        // see Gate.isAwaitedEncoder
 }
 
 // streams returns the paths that share the viewer's per-stream limit.

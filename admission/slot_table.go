@@ -25,7 +25,7 @@ type viewerSlotTable struct {
 	checkNew func(*viewerIdentity) error // final check of a new viewer that fits the limits; may be nil
 	changes  chan struct{}               // signals that usage has changed; capacity 1; nil if usage is not gossiped
 	onChange func()                      // called with mu held when the room may have changed
-	onRemove func(since time.Time)       // called with mu held for a slot that is freed
+	onRemove func(since time.Time)       // called with mu held for a slot that is freed, and not replaced
 	roster   *roster.Roster              // nil unless limits apply to a cluster with keys
 	index    *manifest.Index
 
@@ -44,15 +44,18 @@ type viewerSlotTable struct {
 	minSubjectLimit int           // lowest viewerIdentity.max seen so far; 0 if none
 	remote          *clusterUsage // usage reported by other edges
 
-	counted, publishers int                                           // slots other than guests; their publishers
-	batched             int                                           // see viewerSlot.isBatched
-	prebuffered         time.Duration                                 // see shed.Audience
-	byRosterID          map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
-	described           simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
+	counted, publishers  int                                           // slots other than guests; their publishers
+	batched              int                                           // see viewerSlot.isBatched
+	continuous, visitors int                                           // see shed.Audience; the slots for pages
+	parallel             int                                           // see countParallel
+	prebuffered          time.Duration                                 // see shed.Audience
+	byRosterID           map[roster.ID]*viewerSlot                     // the HTTP slots, if there is a roster
+	described            simplelru.LRUCache[netip.AddrPort, time.Time] // see Gate.redirectRTSP
 
 	folderViewers map[string]int             // by httpSlotKey.stream
 	otherViewers  map[string]int             // by title; see otherTitle
 	heldPlaces    map[string]int             // likewise, including those that are not counted
+	streamPaths   map[string]int             // see notePath
 	renames       uint64                     // the last result of index.Renames
 	lastPlayed    map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
 }
@@ -69,7 +72,7 @@ func newSlotTable(o *Options, begin func(*viewerIdentity) error) *viewerSlotTabl
 		streams:  map[string]*streamUsage{},
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
 		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}, onRemove: func(time.Time) {},
-		folderViewers: map[string]int{}, heldPlaces: map[string]int{},
+		folderViewers: map[string]int{}, heldPlaces: map[string]int{}, streamPaths: map[string]int{},
 		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
@@ -89,7 +92,7 @@ func (st *viewerSlotTable) reuse(id *viewerIdentity) (p *viewerSlot, estimated b
 	}
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if p = st.http[id.key]; p == nil || p.download && !id.download || !p.hasTitle(id) {
+	if p = st.http[id.key]; p == nil || p.download && !id.download || !p.hasTitle(id) || p.needsTurn(id) {
 		return nil, false
 	}
 	st.beginRequest(p, id)
@@ -106,7 +109,7 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	isHTTP := id.key != (httpSlotKey{})
 	if isHTTP {
 		if p := st.http[id.key]; p != nil {
-			if err := cmp.Or(st.play(p, id, now), st.promote(p, id)); err != nil {
+			if err := cmp.Or(st.checkResponse(p, id), st.play(p, id, now), st.promote(p, id)); err != nil {
 				return nil, err
 			}
 			st.beginRequest(p, id)
@@ -118,6 +121,8 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	if err := st.checkKicked(id, now); err != nil {
 		return nil, err
 	}
+	id.successorOf = st.predecessorOf(id)
+	id.hasSlot = id.successorOf != nil
 	if !st.isInRoster(id.key) { // no limit applies to a viewer that comes from another edge
 		if err := st.checkNewViewer(id); err != nil {
 			return nil, err
@@ -126,7 +131,33 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	if isHTTP && len(st.http) >= maxHTTPSlots && !st.evictOldest() {
 		return nil, refuseAtLimit(proxy.Full, "HTTP viewer table is full")
 	}
+	if id.successorOf != nil {
+		id.successorOf.isReplaced = true
+		st.remove(id.successorOf)
+	}
 	return st.add(*id, req, now), nil
+}
+
+// needsTurn reports whether a request is paced like a new viewer, although it has a slot. Each continuous response costs
+// as much, as behind a TCP balancer. The second may replace a connection that has broken.
+func (v *viewerSlot) needsTurn(id *viewerIdentity) bool {
+	return id.isContinuous && v.isContinuous && v.open > 1
+}
+
+// checkResponse applies load shedding to a request on a slot. st.mu must be held.
+func (st *viewerSlotTable) checkResponse(p *viewerSlot, id *viewerIdentity) error {
+	if !p.needsTurn(id) || st.checkNew == nil {
+		return nil
+	}
+	id.hasSlot = true
+	return st.checkNew(id)
+}
+
+// countParallel adds n to the continuous responses that share a slot with another. st.mu must be held.
+func (st *viewerSlotTable) countParallel(p *viewerSlot, n int) {
+	if p.isContinuous {
+		st.parallel += n
+	}
 }
 
 // checkNewViewer applies all limits. st.mu must be held.
@@ -138,7 +169,7 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 		return err
 	}
 	perEdge := int(st.o.Classes.share(id.class, int64(st.o.PerEdge)))
-	if !id.isPublisher() && isAtLimit(st.counted-st.publishers, perEdge) {
+	if !id.isPublisher() && isAtLimit(st.counted-st.publishers-id.replaced(), perEdge) {
 		return refuseAtLimit(proxy.Full, "this edge's viewer limit reached (-admission.per-edge)")
 	}
 	if st.checkNew == nil {
@@ -167,21 +198,28 @@ func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
 func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o := st.o
 	subject := st.clusterCount(countBySubject, id.subject)
+	if id.replaced() > 0 && id.successorOf.subject == id.subject {
+		subject--
+	}
 	streamErr := st.checkStreamLimit(id)
 	switch {
 	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
-	case isAtLimit(st.clients[id.client], o.PerClient):
+	case isAtLimit(st.clients[id.client]-id.replaced(), o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
 	case streamErr != nil:
 		return streamErr
-	case isAtLimit(st.clusterViewers(), int(o.Classes.share(id.class, int64(o.Viewers)))):
+	case isAtLimit(st.clusterViewers()-id.replaced(), int(o.Classes.share(id.class, int64(o.Viewers)))):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
-	if id.key == (httpSlotKey{}) {
-		return st.checkBandwidth(id.class, 0, 0) // an RTSP session declares its bitrate later
+	var freed proxy.BitRate
+	if id.replaced() > 0 {
+		freed = id.successorOf.reserved
 	}
-	return st.checkBandwidth(id.class, 0, st.requestRate(id))
+	if id.key == (httpSlotKey{}) {
+		return st.checkBandwidth(id.class, freed, 0) // an RTSP session declares its bitrate later
+	}
+	return st.checkBandwidth(id.class, freed, st.requestRate(id))
 }
 
 // isAtLimit reports whether n has reached limit. A limit of 0 means none.
@@ -200,7 +238,8 @@ func (st *viewerSlotTable) streamViewers(stream string) int {
 func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
 	st.lastID++
 	id.stream, id.subject, id.ladder = strings.Clone(id.stream), strings.Clone(id.subject), nil
-	req.userAgent = strings.Clone(req.userAgent)
+	id.successorOf = nil
+	req.userAgent, req.user = strings.Clone(req.userAgent), id.subject
 	p := &viewerSlot{
 		table: st, viewerIdentity: id, admittedViewer: req, id: st.lastID, since: now,
 		estimated: id.rate == 0 && !id.download, index: len(st.slots),
@@ -262,6 +301,12 @@ func (st *viewerSlotTable) setCounted(p *viewerSlot, isCounted bool) {
 	if p.isBatched() {
 		st.batched += n
 	}
+	if p.isContinuous {
+		st.continuous += n
+	}
+	if p.isForPages {
+		st.visitors += n
+	}
 	addCount(st.subjects, p.subject, n)
 	addCount(st.folderViewers, p.key.stream, n)
 	st.onChange()
@@ -292,7 +337,9 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 		return
 	}
 	p.released = true
-	st.onRemove(p.since)
+	if !p.isReplaced {
+		st.onRemove(p.since)
+	}
 	last := st.slots[len(st.slots)-1]
 	st.slots[p.index], last.index = last, p.index
 	st.slots[len(st.slots)-1] = nil
@@ -306,6 +353,8 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 		delete(st.clients, p.client)
 	}
 	st.countSlot(p.stream, -1)
+	st.countParallel(p, -max(p.open-1, 0))
+	addCount(st.streamPaths, p.streamPath, -1)
 	st.dropOthers(p, func(otherTitle) bool { return true })
 	if st.lastPlayed[p.client] == p {
 		delete(st.lastPlayed, p.client)
@@ -330,6 +379,7 @@ func (st *viewerSlotTable) beginRequest(p *viewerSlot, id *viewerIdentity) {
 	}
 	st.claim(p)
 	if p.open++; p.open > 1 {
+		st.countParallel(p, 1)
 		return
 	}
 	p.unlink()
@@ -357,6 +407,7 @@ func (st *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 		p.recordSuccess()
 	}
 	if p.open--; p.open > 0 {
+		st.countParallel(p, -1)
 		return
 	}
 	if !p.succeeded { // a client that has only received errors must not keep a slot

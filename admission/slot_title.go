@@ -139,6 +139,9 @@ func (st *viewerSlotTable) heldFolder(k httpSlotKey, f *manifest.File) string {
 }
 
 func (st *viewerSlotTable) checkStreamLimit(id *viewerIdentity) error {
+	if id.isForPages {
+		return nil
+	}
 	viewers := st.heldPlaces[id.stream]
 	for _, path := range id.streams() {
 		viewers += st.clusterCount(countByStream, path)

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"errors"
+	"fmt"
 	"maps"
 	"sync"
 	"time"
@@ -34,6 +35,9 @@ func (g *Gate) countRefusal(err error) error {
 	if errors.Is(err, credentials.ErrChallenged) {
 		reason = challenged
 	}
+	if reason == proxy.Overloaded && r != errGaveUp {
+		g.shedder.NoteRefusal(fmt.Sprint(r.Err))
+	}
 	g.refusals.metric.WithLabelValues(string(reason)).Inc()
 	g.refusals.mu.Lock()
 	defer g.refusals.mu.Unlock()
@@ -58,7 +62,10 @@ func (g *Gate) registerMetrics(reg prometheus.Registerer) {
 	}
 	g.redirects.total = prometheus.NewCounter(prometheus.CounterOpts{
 		Name: "weir_admission_redirected_total", Help: "Requests that were redirected to another edge."})
-	reg.MustRegister(g.refusals.metric, g.redirects.total,
+	g.waits = prometheus.NewHistogram(prometheus.HistogramOpts{
+		Name: "weir_admission_wait_seconds", Help: "Waits of new viewers and of their handshakes for CPU.",
+		Buckets: []float64{0.5, 1, 2, 4, 8, 16}})
+	reg.MustRegister(g.refusals.metric, g.redirects.total, g.waits,
 		gauge("weir_admission_viewers", "Admitted viewers that count at this edge.", func(l *viewerSlotTable) float64 {
 			return float64(l.counted)
 		}),

@@ -21,17 +21,16 @@ const (
 	// joinCost is the playing time that costs as much as a viewer's handshake and its first GOP, or less.
 	joinCost = time.Second
 
-	// maxViewerCost is the cost of an expensive viewer, in CPUs. With few viewers the average is higher, but it is then
-	// mostly the cost of the inputs.
+	// maxViewerCost is the cost of an expensive viewer, in CPUs. It prices the first few, whose average is mostly the
+	// cost of the inputs.
 	maxViewerCost = 0.003
 	// maxDelay is the queueing delay at which no more viewers are admitted. Players stall at about three times that.
 	maxDelay = 120 * time.Millisecond
 
 	// The fractions by which the audience may grow per shortWindow.
-	maxGrowth       = 2
-	minGrowth       = 0.04 // just below the target, where the newcomers' own start is most of what keeps the usage up
-	contendedGrowth = 0.1  // while other processes compete for the CPU
-	batchedGrowth   = 0.15 // beyond the target
+	maxGrowth     = 2
+	minGrowth     = 0.04 // just below the target, where the newcomers' own start is most of what keeps the usage up
+	batchedGrowth = 0.15 // beyond the target
 
 	// fullTarget is the lowest target that asks for the whole CPU. Batching only sets in there.
 	fullTarget = 0.95
@@ -44,17 +43,17 @@ const (
 
 // A CPUSample is what the process has had of the CPU. The zero value stands for a system that does not report it.
 type CPUSample struct {
-	Used      time.Duration // since the process started
-	Allowed   float64       // CPUs, by GOMAXPROCS and the cgroup's quota
-	Available float64       // CPUs that it would get if all its threads asked; an underestimate
-	Delay     time.Duration // for which a goroutine that is ready has to wait behind the others
+	Used    time.Duration // since the process started
+	Allowed float64       // CPUs, by GOMAXPROCS and the cgroup's quota
+	Delay   time.Duration // for which a goroutine that is ready has to wait behind the others
 }
 
 // An Audience describes the admitted viewers.
 type Audience struct {
-	Viewers int
-	Batched int           // those that get several frames in one write when the edge is busy
-	Delay   time.Duration // for which their media has been waiting to be sent
+	Viewers    int
+	Continuous int           // those whose media flows evenly from their admission on, unlike segments
+	Batched    int           // those that get several frames in one write when the edge is busy
+	Delay      time.Duration // for which their media has been waiting to be sent
 	// Prebuffered is the media that new viewers have requested ahead of real time, since the process started.
 	Prebuffered time.Duration
 }
@@ -64,8 +63,10 @@ type sample struct {
 	late      time.Duration // by which its timer has fired
 	cpu       CPUSample
 	audience  Audience
-	ceilingAt time.Time // when the delay last reached maxDelay
+	waiting   int       // viewers and handshakes
+	ceilingAt time.Time // when the delay was last at maxDelay without newcomers
 	supply    supply
+	baseline  baseline
 }
 
 // A history holds the samples of longWindow, the oldest first.
@@ -74,13 +75,17 @@ type history []sample
 // add returns h with a new sample.
 func (h history) add(s sample) history {
 	if len(h) > 0 {
-		s.ceilingAt, s.supply = h.latest().ceilingAt, h.latest().supply
+		s.ceilingAt = h.latest().ceilingAt
+		s.supply = h.latest().supply
+		s.baseline = h.latest().baseline
 	}
 	h = append(h, s).last(longWindow)
 	if h.isBacklogged() {
 		h[len(h)-1].supply = h.measureSupply()
 	}
-	if h.timeliness() == 0 {
+	h[len(h)-1].baseline = h.nextBaseline()
+	isSettled := s.audience.Viewers <= h.settled()
+	if isSettled && !h.isLight() && h.delay(shortWindow) >= maxDelay {
 		h[len(h)-1].ceilingAt = s.at
 	}
 	return h
@@ -134,28 +139,45 @@ func (h history) timeliness() float64 {
 
 // spare returns the number of CPUs that are left for newcomers. target is a fraction of the allowed CPUs.
 func (h history) spare(target float64) float64 {
-	limit, load := h.limit(target), h.load()
-	spare := limit - load
-	switch {
-	case h.usage(interval) >= limit: // the last newcomers are still filling their buffers
+	if h.usage(interval) >= h.limit(target) { // the last newcomers are still filling their buffers
 		return 0
-	case h.isLight():
-		return spare
 	}
-	return min(spare, max(target*h.latest().cpu.Available-load, contendedGrowth*load))
+	return h.limit(target) - h.load()
 }
 
 // room returns the number of viewers that fit beside the settled ones.
 func (h history) room(target float64) (room float64) {
 	if spare := h.spare(target); spare > 0 {
 		growth := min(max(spare/h.load(), minGrowth), maxGrowth)
+		spare = min(spare, h.limit(target)-h.usage(interval)) // viewers may cost more than maxViewerCost
 		room = max(spare/maxViewerCost, growth*float64(h.settled()))
 	}
-	if s := h.latest(); target >= fullTarget && s.at.Sub(s.ceilingAt) > ceilingTTL {
-		// Beyond the target only the delay gives warning, and late, so it counts twice.
-		room = max(room, h.timeliness()*batchedGrowth*float64(s.audience.Batched))
+	return max(room*h.timeliness(), h.batchedRoom(target))
+}
+
+// batchedRoom returns the number of viewers that fit beyond the target, because their writes are joined.
+func (h history) batchedRoom(target float64) float64 {
+	s := h.latest()
+	if target < fullTarget || s.at.Sub(s.ceilingAt) <= ceilingTTL {
+		return 0
 	}
-	return room * h.timeliness()
+	// Only the delay gives warning, and late, so it counts twice.
+	return h.timeliness() * h.timeliness() * batchedGrowth * float64(s.audience.Batched)
+}
+
+// isOverloaded reports whether there is evidence for a refusal: the usage leaves no room for a viewer below the
+// target, or the viewers are served too late for one. The rest of the controller only makes newcomers wait.
+func (h history) isOverloaded(target float64) bool {
+	viewerCost := min(h.load()/float64(max(h.settled(), 1)), maxViewerCost)
+	isAtTarget := h.load()+viewerCost >= target*h.latest().cpu.Allowed
+	isLate := h.timeliness() < 0.5 && h.room(target) < 1
+	return isAtTarget || isLate
+}
+
+// mayBatch reports whether all waiting viewers will soon fit beyond the target.
+func (h history) mayBatch(target float64) bool {
+	const rounds = 4 // of shortWindow
+	return float64(h.latest().waiting) < rounds*h.batchedRoom(target)
 }
 
 // newcomers returns the number of viewers to admit until the next sample. Those that have just been admitted have used
@@ -163,7 +185,7 @@ func (h history) room(target float64) (room float64) {
 func (h history) newcomers(target float64) int {
 	unsettled := h.latest().audience.Viewers - h.settled()
 	room := int(math.Round(h.room(target)))
-	return max(min(room-unsettled, (room+2)/3), h.ramp(target))
+	return max(min(room-unsettled, (room+2)/3), h.ramp(target), h.burst(target))
 }
 
 // capacity returns the number of viewers that the edge can serve once their starts are over. It divides the usage by
@@ -176,14 +198,14 @@ func (h history) capacity(target float64) float64 {
 	for _, s := range window {
 		served += float64(s.audience.Viewers) / float64(len(window))
 	}
-	return served * h.ceiling(target) / max(h.usage(capacityWindow), h.usage(longWindow), maxViewerCost)
+	return served * h.limit(target) / max(h.usage(capacityWindow), h.usage(longWindow), maxViewerCost)
 }
 
 // ramp returns the number of newcomers that keep the CPU busy while the edge is well below its capacity. A start costs
 // as much as 5 to 15 s of playing. room takes that for lasting load, and would let a crowd that fits time out.
 func (h history) ramp(target float64) int {
 	isPrebuffering := h.latest().audience.Prebuffered > h.last(shortWindow)[0].audience.Prebuffered
-	isFull := h.usage(interval) >= h.ceiling(target) && !isPrebuffering
+	isFull := h.usage(interval) >= h.limit(target) && !isPrebuffering
 	if isFull || h.delay(0) > maxDelay {
 		return 0
 	}
@@ -192,13 +214,13 @@ func (h history) ramp(target float64) int {
 	step = min(step, float64(h.settled())) // viewers cost nothing until their stream has started
 	// The first viewers come before any estimate, while the crowd's handshakes take the CPU.
 	span := max(h.latest().at.Sub(h[0].at), interval)
-	first := (h.ceiling(target) - h.usage(span)) / maxViewerCost / 2
+	first := (h.limit(target) - h.usage(span)) / maxViewerCost / 2
 	return int(math.Ceil(max(step, first-viewers, 0)))
 }
 
-// mayFit reports whether the edge can probably serve that many more viewers. Each costs less at a busier edge.
-func (h history) mayFit(waiting int, target float64) bool {
-	return float64(h.latest().audience.Viewers+waiting) <= 1.25*h.capacity(target)
+// mayFit reports whether the edge can probably serve all waiting viewers. Each costs less at a busier edge.
+func (h history) mayFit(target float64) bool {
+	return float64(h.latest().audience.Viewers+h.latest().waiting) <= 1.25*h.capacity(target)
 }
 
 // spareHandshakes returns the number of handshakes to allow until the next sample, beyond those of the newcomers.

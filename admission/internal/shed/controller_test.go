@@ -2,6 +2,7 @@ package shed
 
 import (
 	"cmp"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,16 +13,18 @@ import (
 
 // A workload describes a simulated edge. Costs are in CPUs.
 type workload struct {
-	target    int
-	inputs    float64       // the cost without viewers
-	viewer    float64       // the cost of one
-	prebuffer float64       // seconds of media that a viewer gets at once
-	handshake float64       // CPU seconds
-	lead      time.Duration // between its admission and its first media
-	allowed   float64       // 0 for two
-	available float64       // what other processes leave; 0 for two
-	isQuota   bool          // available is a quota that the edge cannot read, and notices only when it is throttled
-	batchable float64       // the fraction of a viewer's cost that is paid per write, not per byte
+	target       int
+	inputs       float64       // the cost without viewers
+	viewer       float64       // the cost of one
+	prebuffer    float64       // seconds of media that a viewer gets at once
+	handshake    float64       // CPU seconds
+	lead         time.Duration // between its admission and its first media
+	allowed      float64       // 0 for two
+	available    float64       // what other processes or an outer quota leave; 0 for two
+	throttling   time.Duration // the delay that even an idle process has in a throttled cgroup
+	isContinuous bool
+	keyframes    float64 // the fraction of a viewer's cost that falls into one interval of every eight
+	batchable    float64 // the fraction of a viewer's cost that is paid per write, not per byte
 }
 
 // A simulatedEdge queues the work for which it has no CPU.
@@ -32,9 +35,11 @@ type simulatedEdge struct {
 
 	mu                        sync.Mutex
 	admitted, playing, failed int
+	intervals                 int
 	used, backlog             float64 // CPU seconds
 	longestDelay, longestWait time.Duration
 	wasUnready                bool
+	lateAt, fullAt            time.Time
 }
 
 func simulate(t *testing.T, w workload, test func(*simulatedEdge)) {
@@ -54,6 +59,9 @@ func (e *simulatedEdge) audience() Audience {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	a := Audience{Viewers: e.admitted}
+	if e.isContinuous || e.batchable > 0 {
+		a.Continuous = e.admitted
+	}
 	if e.batchable > 0 {
 		a.Batched = e.admitted
 	}
@@ -68,20 +76,28 @@ func (e *simulatedEdge) work(time.Time) CPUSample {
 	const frame, steps = 0.04, 25
 	e.mu.Lock()
 	defer e.mu.Unlock()
+	usedBefore := e.used
+	e.intervals++
+	viewer := e.viewer * (1 - e.keyframes)
+	if e.intervals%8 == 0 {
+		viewer += 8 * e.viewer * e.keyframes
+	}
 	for range steps {
 		writes := frame / max(frame, 2*e.backlog/e.available) // per frame
-		demand := e.inputs + float64(e.playing)*e.viewer*(1-e.batchable+e.batchable*writes)
+		demand := e.inputs + float64(e.playing)*viewer*(1-e.batchable+e.batchable*writes)
 		e.backlog += demand * interval.Seconds() / steps
 		done := min(e.backlog, e.available*interval.Seconds()/steps)
 		e.used, e.backlog = e.used+done, e.backlog-done
 	}
 	delay := seconds(e.backlog / e.available)
-	e.longestDelay, e.wasUnready = max(e.longestDelay, delay), e.wasUnready || e.Ready() != nil
-	apparent := e.available
-	if e.isQuota && delay == 0 {
-		apparent = e.allowed
+	if delay+e.throttling >= maxDelay/2 {
+		e.lateAt = time.Now()
 	}
-	return CPUSample{Used: seconds(e.used), Allowed: e.allowed, Available: apparent * 0.7, Delay: delay}
+	if e.used-usedBefore >= e.allowed*float64(e.target)/100*interval.Seconds() {
+		e.fullAt = time.Now()
+	}
+	e.longestDelay, e.wasUnready = max(e.longestDelay, delay), e.wasUnready || e.Ready() != nil
+	return CPUSample{Used: seconds(e.used), Allowed: e.allowed, Delay: delay + e.throttling}
 }
 
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
@@ -122,6 +138,10 @@ func (e *simulatedEdge) view() {
 	e.longestWait = max(e.longestWait, time.Since(began))
 	if !isAdmitted {
 		e.failed++
+		load, isLate := e.inputs+float64(e.admitted)*e.viewer, time.Since(e.lateAt) <= longWindow+interval
+		if load < 0.9*e.allowed*float64(e.target)/100 && !isLate && time.Since(e.fullAt) > longWindow {
+			e.t.Errorf("%+v: refused at %.2f CPUs, without a delay", e.workload, load)
+		}
 		return
 	}
 	e.admitted++
@@ -152,7 +172,39 @@ func TestCrowdThatFitsIsAdmitted(t *testing.T) {
 	f("a class", workload{target: 95, viewer: 0.001}, 200, 0, 0)
 	f("a recorder's video wall", workload{target: 95, inputs: 1.2, viewer: 0.001}, 64, 0, 2*time.Second)
 	f("a busy machine", workload{target: 95, available: 0.1, viewer: 0.001, prebuffer: 5}, 50, 4*time.Second, 0)
+	f("a throttled container", workload{
+		target: 95, allowed: 0.1, available: 0.04, throttling: 70 * time.Millisecond,
+		inputs: 0.013, viewer: 0.0002, prebuffer: 0.5, isContinuous: true,
+	}, 48, 0, 4*time.Second)
+	rtsp := workload{target: 95, viewer: 0.001, prebuffer: 0.5, batchable: 0.7}
+	f("RTSP beyond the target", rtsp, 3200, 0, burstTimeout*3/2)
+	for _, allowed := range []float64{0.07, 0.5, 2} {
+		for _, inputs := range []float64{0.02, 0.45} {
+			for _, start := range []float64{0.2, 1} {
+				w := workload{
+					target: 95, allowed: allowed, available: allowed, inputs: inputs * allowed,
+					viewer: 0.0004, prebuffer: start, isContinuous: true,
+				}
+				f(fmt.Sprintf("%+v", w), w, int((0.79-inputs)*allowed/w.viewer), 0, 3*time.Second)
+			}
+		}
+	}
 	f("switched off", workload{viewer: 0.001}, 5000, time.Second, 0)
+}
+
+func TestRecorderReconnectsAtOnce(t *testing.T) {
+	w := workload{target: 95, allowed: 0.1, available: 0.1, inputs: 0.025, viewer: 0.0004, isContinuous: true}
+	simulate(t, w, func(e *simulatedEdge) {
+		e.arrive(128, time.Minute)
+		e.mu.Lock()
+		e.admitted, e.playing = 0, 0
+		e.mu.Unlock()
+		<-time.After(interval)
+		e.arrive(128, 0)
+		if e.failed > 0 || e.longestWait > 3*time.Second {
+			t.Errorf("%d refused, longest wait %v", e.failed, e.longestWait)
+		}
+	})
 }
 
 // However long a crowd presses, the edge fills up, and its viewers stay less than a small buffer behind.
@@ -177,6 +229,8 @@ func TestEdgeFindsItsCapacity(t *testing.T) {
 	f("expensive viewers", workload{target: 95, viewer: 0.006}, 300, 333)
 	f("a lower target", workload{target: 50, viewer: 0.001, batchable: 0.7}, 950, 1100)
 	f("a busy neighbor", workload{target: 95, available: 1, viewer: 0.001, prebuffer: 5}, 800, 1020)
+	f("RTMP", workload{target: 95, viewer: 0.001, prebuffer: 0.5, isContinuous: true}, 1800, 2000)
+	f("FLV with large keyframes", workload{target: 95, viewer: 0.001, keyframes: 0.2, isContinuous: true}, 1500, 2000)
 	f("batching", workload{target: 95, viewer: 0.001, batchable: 0.7}, 3000, 6000)
 	f("RTSP that gains little by batching", workload{target: 95, viewer: 0.001, batchable: 0.2}, 1900, 2500)
 }
@@ -184,7 +238,7 @@ func TestEdgeFindsItsCapacity(t *testing.T) {
 // The simulated load is perfectly even, so the quota shows only once the edge has just passed it.
 func TestEdgeFindsAQuotaThatItCannotRead(t *testing.T) {
 	for allowed, quota := range map[float64]float64{2: 0.25, 4: 2, 64: 1} {
-		w := workload{target: 95, allowed: allowed, available: quota, isQuota: true, viewer: 0.001, prebuffer: 5}
+		w := workload{target: 95, allowed: allowed, available: quota, viewer: 0.001, prebuffer: 5}
 		capacity := int(quota / w.viewer)
 		simulate(t, w, func(e *simulatedEdge) {
 			e.arrive(capacity*6/10, time.Minute)
@@ -218,6 +272,9 @@ func TestSuddenCrowdDoesNotOverfillAnIdleEdge(t *testing.T) {
 	for _, w := range []workload{
 		{viewer: 0.001}, {viewer: 0.001, prebuffer: 5, handshake: 0.001}, {viewer: 0.002, prebuffer: 1.5},
 		{viewer: 0.001, prebuffer: 3, lead: time.Second / 2},
+		{viewer: 0.0004, isContinuous: true}, {viewer: 0.002, prebuffer: 1, isContinuous: true},
+		{viewer: 0.0004, prebuffer: 1, lead: interval, isContinuous: true},
+		{viewer: 0.0004, prebuffer: 0.5, keyframes: 0.2, isContinuous: true},
 	} {
 		w.target = 95
 		capacity := int(2 / w.viewer)

@@ -12,8 +12,8 @@ import (
 )
 
 const (
-	// burstTimeout is the longest wait in a Queue, since many players give up after 10 s. A crowd that fits waits half
-	// as long again.
+	// burstTimeout is the longest wait at an overloaded edge, since many players give up after 10 s. A crowd that fits
+	// waits half as long again.
 	burstTimeout = 8 * time.Second
 	// standingTimeout replaces it in a standing queue, where a longer wait would only delay the refusal.
 	standingTimeout = 2 * interval
@@ -27,13 +27,19 @@ const (
 // A Queue hands out tokens in the order of arrival. Like CoDel (RFC 8289), it absorbs a burst, but keeps a standing
 // queue short.
 type Queue struct {
-	allFit atomic.Bool // the edge can serve all callers, once it has had time to start them
+	allFit    atomic.Bool // the edge can serve all callers, once it has had time to start them
+	mayRefuse atomic.Bool // otherwise no wait times out
 
 	mu         sync.Mutex
 	tokens     int
-	waiting    list.List // of chan struct{}, which is closed to pass a token
+	waiting    list.List // of waiter
 	refilledAt time.Time // with at least one token
 	refusedAt  time.Time
+}
+
+type waiter struct {
+	since   time.Time
+	granted chan struct{} // is closed to pass a token
 }
 
 // TryTake takes a token if that needs no wait.
@@ -60,11 +66,14 @@ func (q *Queue) Await(ctx context.Context, waited time.Duration) bool {
 		return hasToken
 	}
 	granted := make(chan struct{})
-	place, timeout := q.waiting.PushBack(granted), q.timeout()
+	place, timeout := q.waiting.PushBack(waiter{time.Now().Add(-waited), granted}), q.timeout()
 	q.mu.Unlock()
 
 	if timesOut(ctx, granted, max(timeout-waited, standingTimeout)) && q.allFit.Load() {
 		timesOut(ctx, granted, timeout/2-max(waited-timeout, 0))
+	}
+	for isWaiting := true; isWaiting && !q.mayRefuse.Load(); {
+		isWaiting = timesOut(ctx, granted, interval)
 	}
 
 	q.mu.Lock()
@@ -103,6 +112,16 @@ func (q *Queue) Len() int {
 	return q.waiting.Len()
 }
 
+// longestWait returns for how long the first caller has been waiting.
+func (q *Queue) longestWait() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.waiting.Len() == 0 {
+		return 0
+	}
+	return time.Since(q.waiting.Front().Value.(waiter).since)
+}
+
 // isRefusing reports whether a wait has recently timed out.
 func (q *Queue) isRefusing() bool {
 	q.mu.Lock()
@@ -133,6 +152,6 @@ func (q *Queue) Refund(takenAt time.Time) {
 
 func (q *Queue) grant() {
 	for q.waiting.Len() > 0 && q.take() {
-		close(q.waiting.Remove(q.waiting.Front()).(chan struct{}))
+		close(q.waiting.Remove(q.waiting.Front()).(waiter).granted)
 	}
 }

@@ -1,9 +1,13 @@
 package shed
 
 import (
+	"cmp"
+	"fmt"
+	"math"
 	"os"
-	"strings"
 	"time"
+
+	"golang.org/x/sys/unix"
 
 	"weir/proxy/cgroup"
 	"weir/proxy/host"
@@ -18,29 +22,38 @@ const (
 
 // A resourceSampler measures the memory and file descriptors of this process. It is not safe for concurrent use.
 type resourceSampler struct {
-	totalMemory float64 // bytes; 0 if unknown
-	open        int     // open files at the last count
+	totalMemory int64 // of the machine, in bytes; 0 if unknown
+	open        int   // open files at the last count
 	counted     time.Time
 }
 
 func newSampler() func(time.Time) Utilization {
-	m := &resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
-	memory := cgroupStats{cgroup.Of("memory")}
+	m, memory := &resourceSampler{totalMemory: totalMemory()}, cgroup.Of("memory")
 	return func(now time.Time) Utilization {
 		return Utilization{m.memory(memory), m.files(now)}
 	}
 }
 
-// memory returns the memory usage in percent: of the cgroup limit, or without one, RSS relative to physical memory.
-func (s *resourceSampler) memory(g cgroupStats) float64 {
-	if percent := g.memory(s.totalMemory); percent >= 0 {
-		return percent
+func totalMemory() int64 {
+	var info unix.Sysinfo_t
+	if unix.Sysinfo(&info) != nil {
+		return 0
 	}
-	f := strings.Fields(readFile("/proc/self/statm")) // the second field is RSS in pages; see proc_pid_statm(5)
-	if len(f) < 2 || s.totalMemory == 0 {
+	return int64(uint64(info.Totalram) * uint64(info.Unit))
+}
+
+// memory returns the memory usage in percent: of the fullest cgroup, or without a limit, RSS relative to physical
+// memory. It reads the limits each time, since a container can be resized.
+func (s *resourceSampler) memory(g cgroup.Group) float64 {
+	if fraction, isLimited := g.MemoryUsage(cmp.Or(s.totalMemory, math.MaxInt64)); isLimited {
+		return 100 * fraction
+	}
+	var size, resident int64 // in pages; see proc_pid_statm(5)
+	text, _ := os.ReadFile("/proc/self/statm")
+	if _, err := fmt.Sscan(string(text), &size, &resident); err != nil || s.totalMemory == 0 {
 		return unknown
 	}
-	return 100 * parseNumber(f[1]) * float64(os.Getpagesize()) / s.totalMemory
+	return 100 * float64(resident) * float64(os.Getpagesize()) / float64(s.totalMemory)
 }
 
 func (s *resourceSampler) files(now time.Time) float64 {

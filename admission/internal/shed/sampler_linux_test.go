@@ -1,7 +1,6 @@
 package shed
 
 import (
-	"math"
 	"os"
 	"path/filepath"
 	"runtime"
@@ -24,65 +23,17 @@ func writeGroup(t *testing.T, name, text string) {
 	proxytest.Must(t, os.WriteFile(name, []byte(text), 0o600))
 }
 
-func TestCgroupMemory(t *testing.T) {
+// The sampler follows a limit that changes.
+func TestResizedCgroup(t *testing.T) {
 	root := t.TempDir()
-	const machine = 1000
-	f := func(v1 bool, path string, want float64) {
-		t.Helper()
-		g := cgroupStats{cgroup.Group{
-			V1: v1, Root: filepath.Join(root, map[bool]string{true: "memory"}[v1]), Path: path,
-		}}
-		if got := g.memory(machine); got != want {
-			t.Errorf("%+v uses %v %%, want %v", g, got, want)
+	s, g := resourceSampler{totalMemory: 1000}, cgroup.Group{Root: root, Path: "/"}
+	writeGroup(t, root+"/memory.current", "100\n")
+	for limit, want := range map[string]float64{"400\n": 25, "200\n": 50} {
+		writeGroup(t, root+"/memory.max", limit)
+		if got := s.memory(g); got != want {
+			t.Errorf("%v %% of %q, want %v", got, limit, want)
 		}
 	}
-	f(false, "/none", unknown)
-	f(false, "", unknown) // not in a cgroup
-	writeGroup(t, root+"/a/memory.max", "400\n")
-	writeGroup(t, root+"/a/memory.current", "300\n")
-	writeGroup(t, root+"/a/memory.stat", "anon 7\nfile 140\ninactive_file 100\nactive_file 40\n")
-	f(false, "/a", 40)
-	writeGroup(t, root+"/a/b/memory.max", "max\n")
-	writeGroup(t, root+"/a/b/memory.current", "1\n")
-	f(false, "/a/b", 40)
-	f(false, "/a/b/gone", 40)
-	writeGroup(t, root+"/a/b/memory.max", "100\n")
-	f(false, "/a/b", 1) // the nearest limit applies, not the tightest
-	writeGroup(t, root+"/a/memory.max", "1000\n")
-	f(false, "/a", unknown) // a limit equal to physical memory is ignored
-
-	writeGroup(t, root+"/memory/memory.limit_in_bytes", "500\n")
-	writeGroup(t, root+"/memory/memory.usage_in_bytes", "300\n")
-	writeGroup(t, root+"/memory/memory.stat", "inactive_file 1\ntotal_inactive_file 40\ntotal_active_file 10\n")
-	f(true, "/", 50)
-	f(true, "/docker/outside", 50)
-	writeGroup(t, root+"/memory/x/memory.limit_in_bytes", "9223372036854771712\n")
-	writeGroup(t, root+"/memory/x/memory.usage_in_bytes", "300\n")
-	f(true, "/x", 50)
-}
-
-func TestCgroupCPUQuota(t *testing.T) {
-	root := t.TempDir()
-	f := func(v1 bool, path string, want float64) {
-		t.Helper()
-		g := cgroupStats{cgroup.Group{V1: v1, Root: filepath.Join(root, map[bool]string{true: "cpu"}[v1]), Path: path}}
-		if got := g.cpuQuota(); got != want {
-			t.Errorf("%+v may use %v processors, want %v", g, got, want)
-		}
-	}
-	f(false, "/none", math.Inf(1))
-	writeGroup(t, root+"/a/cpu.max", "50000 100000\n")
-	writeGroup(t, root+"/a/b/cpu.max", "max 100000\n")
-	writeGroup(t, root+"/a/c/cpu.max", "200000 100000\n")
-	f(false, "/a", 0.5)
-	f(false, "/a/b", 0.5)
-	f(false, "/a/c", 0.5) // the tightest quota applies
-	writeGroup(t, root+"/cpu/x/cpu.cfs_quota_us", "150000\n")
-	writeGroup(t, root+"/cpu/x/cpu.cfs_period_us", "100000\n")
-	writeGroup(t, root+"/cpu/y/cpu.cfs_quota_us", "-1\n")
-	writeGroup(t, root+"/cpu/y/cpu.cfs_period_us", "100000\n")
-	f(true, "/x", 1.5)
-	f(true, "/y", math.Inf(1))
 }
 
 // The sampler reflects the open files and memory that this process adds.
@@ -90,8 +41,8 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	debug.FreeOSMemory() // otherwise the allocation below may reuse resident pages
 	measure, now := newSampler(), time.Now()
 	own := func() float64 { // measure RSS, since other processes affect the cgroup
-		m := resourceSampler{totalMemory: 1024 * fieldValue(readFile("/proc/meminfo"), "MemTotal:")}
-		return m.memory(cgroupStats{})
+		m := resourceSampler{totalMemory: totalMemory()}
+		return m.memory(cgroup.Group{})
 	}
 	first, before := measure(now), own()
 	if first.Memory <= 0 || first.Memory > 100 || first.Files <= 0 || first.Files > 100 {
@@ -120,29 +71,25 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 
 func TestCPUSampler(t *testing.T) {
 	root := t.TempDir()
-	s := cpuSampler{group: cgroupStats{cgroup.Group{Root: root, Path: "/pod/edge"}}, tasks: root + "/task", share: 1}
-	now, procs, last := testTime, float64(runtime.GOMAXPROCS(0)), CPUSample{}
-	f := func(allowed, share float64) {
+	s := cpuSampler{group: cgroup.Group{Root: root, Path: "/pod/edge"}}
+	now, last := testTime, CPUSample{}
+	f := func(allowed float64) {
 		t.Helper()
-		burnCPU(t, 2*schedstatInterval)
+		const work = 10 * time.Millisecond
+		burnCPU(t, work)
 		now = now.Add(time.Second)
 		got := s.sample(now)
-		if got.Allowed != allowed || got.Available != share*procs || got.Used < last.Used+2*schedstatInterval {
-			t.Errorf("%+v after %+v, want %v CPUs and a share of %v", got, last, allowed, share)
+		if got.Allowed != allowed || got.Used < last.Used+work {
+			t.Errorf("%+v after %+v, want %v CPUs", got, last, allowed)
 		}
 		last = got
 	}
-	f(procs, 1) // neither cgroups nor scheduler statistics
+	f(float64(runtime.GOMAXPROCS(0)))
 	writeGroup(t, root+"/pod/cpu.max", "25000 100000\n")
 	writeGroup(t, root+"/pod/edge/cpu.max", "max 100000\n")
-	writeGroup(t, root+"/task/1/schedstat", "100 0 3\n")
-	writeGroup(t, root+"/task/2/schedstat", "200 100 7\n")
-	f(0.25, 0.75)
-	writeGroup(t, root+"/pod/cpu.max", "50000 100000\n") // the pod has been resized, and has a busy neighbor
-	writeGroup(t, root+"/task/1/schedstat", "200 300 9\n")
-	f(0.5, 0.25)
-	proxytest.Must(t, os.RemoveAll(root+"/task/2"))
-	f(0.5, 0.25)
+	f(0.25)
+	writeGroup(t, root+"/pod/cpu.max", "50000 100000\n") // the pod has been resized
+	f(0.5)
 }
 
 // burnCPU spins until the process has used d of CPU time.

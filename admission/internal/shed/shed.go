@@ -43,7 +43,7 @@ type Shedder struct {
 	Viewers    Queue // a new viewer takes a token
 	Handshakes Queue // so does the connection of an unknown client
 
-	log    *zap.Logger
+	report reporter
 	limits atomic.Pointer[Limits]
 	state  atomic.Pointer[state]
 
@@ -68,7 +68,7 @@ type state struct {
 func New(o Limits, log *zap.Logger) *Shedder {
 	ls := &Shedder{
 		Measure: newSampler(), MeasureCPU: newCPUSampler(), Audience: func() Audience { return Audience{} },
-		log: log, isOver: map[string]bool{},
+		report: reporter{log: log}, isOver: map[string]bool{},
 	}
 	ls.SetLimits(o)
 	ls.state.Store(&state{Utilization: Utilization{unknown, unknown}, cpu: unknown})
@@ -97,12 +97,14 @@ func (ls *Shedder) update(now time.Time) {
 		ls.check("files", s.Files, float64(limits.Files)),
 	)
 	next := sample{at: now, late: s.lateness(now), audience: ls.Audience()} // before the workers catch up in MeasureCPU
+	next.waiting = ls.waiting()
 	next.cpu = ls.MeasureCPU(now)
 	ls.history = ls.history.add(next)
 	if next.late+next.cpu.Delay > starvedDelay {
 		s.starvedAt = now
 	}
 	s.dueAt = time.Now().Add(interval)
+	ls.report.update(now, max(ls.Viewers.longestWait(), ls.Handshakes.longestWait()))
 	isSaturated := ls.pace(&s, float64(limits.CPU))
 	switch {
 	case s.shortage == "" && !isSaturated:
@@ -126,16 +128,19 @@ func (ls *Shedder) pace(s *state, target float64) (isSaturated bool) {
 		return false
 	}
 	newcomers := h.newcomers(target / 100)
-	allFit := h.mayFit(ls.waiting(), target/100)
-	ls.Viewers.allFit.Store(allFit)
-	ls.Handshakes.allFit.Store(allFit)
+	allFit := h.mayFit(target / 100)
+	mayRefuse := h.isOverloaded(target/100) && !h.mayBatch(target/100)
+	for _, q := range []*Queue{&ls.Viewers, &ls.Handshakes} {
+		q.allFit.Store(allFit)
+		q.mayRefuse.Store(mayRefuse)
+	}
 	// Handshakes run ahead, since some clients open two connections, and some request no stream.
 	ls.Handshakes.refill(max(2*newcomers-ls.Viewers.Len(), 0) + h.spareHandshakes())
 	ls.Viewers.refill(newcomers)
 
 	isSaturated = s.cpu >= target && h.room(target/100) == 0
-	isNearTarget := ls.isOver["cpu"] && s.cpu > lowWatermark(target) // keeps the log quiet
-	ls.setOver("cpu", isSaturated || isNearTarget || ls.Viewers.isRefusing() || ls.Handshakes.isRefusing(), s.cpu, target)
+	isNearTarget := ls.isOver["cpu"] && s.cpu > lowWatermark(target)
+	ls.isOver["cpu"] = isSaturated || isNearTarget || ls.Viewers.isRefusing() || ls.Handshakes.isRefusing()
 	if ls.isOver["cpu"] {
 		s.cpuShortage = fmt.Sprintf("cpu at %.0f %% of at most %.0f, with a queueing delay of %v",
 			s.cpu, target, h.delay(longWindow).Round(time.Millisecond))
@@ -155,7 +160,7 @@ func (ls *Shedder) open() {
 // the node from flapping around the limit.
 func (ls *Shedder) check(resource string, percent, limit float64) string {
 	isOver := percent >= limit || ls.isOver[resource] && percent > lowWatermark(limit)
-	ls.setOver(resource, isOver && limit > 0, percent, limit)
+	ls.isOver[resource] = isOver && limit > 0
 	if !ls.isOver[resource] {
 		return ""
 	}
@@ -164,21 +169,8 @@ func (ls *Shedder) check(resource string, percent, limit float64) string {
 
 func lowWatermark(limit float64) float64 { return limit - min(shedHysteresis, limit/2) }
 
-// setOver records whether viewers are refused for lack of a resource, and logs a change.
-func (ls *Shedder) setOver(resource string, isOver bool, percent, limit float64) {
-	if ls.isOver[resource] == isOver {
-		return
-	}
-	ls.isOver[resource] = isOver
-	fields := []zap.Field{
-		zap.String("of", resource), zap.Float64("percent", math.Round(percent)), zap.Float64("limit", limit),
-	}
-	if isOver {
-		ls.log.Warn("overloaded, new viewers are refused", fields...)
-	} else {
-		ls.log.Info("no longer overloaded", fields...)
-	}
-}
+// NoteRefusal records that a viewer or a connection has been refused for lack of a resource.
+func (ls *Shedder) NoteRefusal(why string) { ls.report.noteRefusal(why) }
 
 // Shortage returns why all new viewers are refused without a wait, or "" if they are not.
 func (ls *Shedder) Shortage() string { return ls.state.Load().shortage }
@@ -223,19 +215,22 @@ func (ls *Shedder) Ready() error {
 // A Status is the load shedder's part of the status JSON. Unknown values are omitted.
 type Status struct {
 	CPU      *float64 `json:"cpu_percent,omitempty"`    // of GOMAXPROCS, averaged over five seconds
-	Memory   *float64 `json:"memory_percent,omitempty"` // of the cgroup limit, or else of physical memory
+	Memory   *float64 `json:"memory_percent,omitempty"` // of the fullest cgroup, or else of physical memory
 	Files    *float64 `json:"files_percent,omitempty"`  // of RLIMIT_NOFILE
 	Shedding bool     `json:"shedding"`
 	Why      string   `json:"why,omitempty"`
-	Waiting  int      `json:"waiting,omitempty"` // viewers and handshakes
+	Waiting  int      `json:"waiting,omitempty"`      // viewers and handshakes
+	Wait     float64  `json:"wait_seconds,omitempty"` // the longest of the last ten seconds
 }
 
 // Status returns the last sample, and the state of shedding.
 func (ls *Shedder) Status() Status {
 	s := ls.state.Load()
+	refusedFor, wait := ls.report.recent()
+	why := cmp.Or(s.reason(), refusedFor)
 	return Status{
 		CPU: roundPercent(s.cpu), Memory: roundPercent(s.Memory), Files: roundPercent(s.Files),
-		Shedding: s.reason() != "", Why: s.reason(), Waiting: ls.waiting(),
+		Shedding: why != "", Why: why, Waiting: ls.waiting(), Wait: wait.Round(time.Millisecond).Seconds(),
 	}
 }
 

@@ -2,6 +2,7 @@ package shed
 
 import (
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -101,29 +102,53 @@ func TestShedderReadiness(t *testing.T) {
 	})
 }
 
+// The log has the refusals and the long waits that happen, and not the state of a resource.
 func TestShedderLog(t *testing.T) {
-	core, logs := observer.New(zap.DebugLevel)
-	p, now := newTestShedder(Limits{Memory: 95, Files: 90}, zap.New(core))
-	f := func(l Utilization, want ...string) {
-		t.Helper()
-		*now = l
-		p.update(p.measuredAt.Add(time.Second))
-		var got []string
-		for _, e := range logs.TakeAll() {
-			b, _ := json.Marshal(e.ContextMap())
-			got = append(got, e.Message+" "+string(b))
+	synctest.Test(t, func(t *testing.T) {
+		core, logs := observer.New(zap.DebugLevel)
+		p, now := newTestShedder(Limits{Memory: 95}, zap.New(core))
+		f := func(after time.Duration, isShedding bool, want ...string) {
+			t.Helper()
+			<-time.After(after)
+			p.update(time.Now())
+			var got []string
+			for _, e := range logs.TakeAll() {
+				b, _ := json.Marshal(e.ContextMap())
+				got = append(got, e.Message+" "+string(b))
+			}
+			if !slices.Equal(got, want) || p.Status().Shedding != isShedding {
+				t.Errorf("logged %q, want %q; %+v", got, want, p.Status())
+			}
 		}
-		if strings.Join(got, "\n") != strings.Join(want, "\n") {
-			t.Errorf("load %v logged %q, want %q", l, got, want)
+		now.Memory = 99
+		f(time.Second, true)
+		now.Memory = 50
+		f(time.Second, false)
+		p.NoteRefusal("a")
+		f(time.Second, true, `overloaded, new viewers are refused {"refused":1,"why":"a"}`)
+		p.NoteRefusal("a")
+		p.NoteRefusal("b")
+		f(9*time.Second, true)
+		f(time.Second, true, `overloaded, new viewers are refused {"refused":2,"why":"b"}`)
+		f(time.Second, false, `no longer overloaded {}`)
+
+		wait := func(d time.Duration, want ...string) {
+			t.Helper()
+			p.Viewers.refill(0)
+			go p.Viewers.Await(t.Context(), 0)
+			f(d, false, want...)
 		}
-	}
-	f(Utilization{50, 50})
-	f(Utilization{96.4, 50}, `overloaded, new viewers are refused {"limit":95,"of":"memory","percent":96}`)
-	f(Utilization{99, 50})
-	f(Utilization{92, 91}, `overloaded, new viewers are refused {"limit":90,"of":"files","percent":91}`)
-	f(Utilization{80, 91}, `no longer overloaded {"limit":95,"of":"memory","percent":80}`)
-	f(Utilization{80, 10}, `no longer overloaded {"limit":90,"of":"files","percent":10}`)
-	f(Utilization{80, 10})
+		wait(time.Second)
+		wait(3*time.Second, `new viewers wait for CPU {"wait":3000000000}`)
+		wait(4 * time.Second)
+		if got := p.Status().Wait; got != 4 {
+			t.Errorf("the longest wait is %v s", got)
+		}
+		f(reportInterval, false)
+		if got := p.Status().Wait; got != 0 {
+			t.Errorf("the longest wait is still %v s", got)
+		}
+	})
 }
 
 func TestShedderStatus(t *testing.T) {

@@ -6,12 +6,8 @@ import (
 )
 
 const (
-	// backlogDelay is the least queueing delay of a backlog. It exceeds Go's time slice of 10 ms.
-	backlogDelay = 15 * time.Millisecond
 	// probeInterval is the time without a backlog after which the process tries twice its measured supply.
 	probeInterval = 5 * time.Second
-	// availableFactor corrects CPUSample.Available, which also counts the waits of the runtime's own threads.
-	availableFactor = 1.4
 
 	// Below lightLoad of the allowed CPUs, delays are not caused by viewers, and a refusal would not shorten them. On a
 	// large machine that may be all that the process gets, so its viewers must also take less than maxLightLoad CPUs.
@@ -35,11 +31,12 @@ func (s supply) at(now time.Time) float64 {
 	return s.cpus * (1 + age*age*age)
 }
 
-// isBacklogged reports whether work has queued up in the last interval, because the process got far less CPU than it is
-// allowed. The waits of its threads alone do not show that: they also wait for each other.
+// isBacklogged reports whether work has queued up in the last interval, although the process got clearly less CPU than
+// it is allowed. A shorter delay proves nothing: in a throttled cgroup, even an idle process waits 100 ms. Neither does
+// the pause with which a cgroup repays an interval above its quota.
 func (h history) isBacklogged() bool {
-	cpu := h.latest().cpu
-	return cpu.Available < min(h.usage(interval), cpu.Allowed/2) && h.delay(interval) > backlogDelay
+	usage := max(h.usage(interval), h.usage(shortWindow))
+	return h.delay(interval) >= maxDelay && usage < 0.75*h.latest().cpu.Allowed
 }
 
 // measureSupply averages the backlogged intervals, since a single one spans two or three periods of a quota.
@@ -51,7 +48,7 @@ func (h history) measureSupply() supply {
 			n++
 		}
 	}
-	return supply{sum / n, h.latest().at}
+	return supply{max(sum/n, h.usage(longWindow)), h.latest().at} // a paused process gets nothing
 }
 
 // viewerLoad returns the most that the viewers have contributed to the load. The rest is that of the inputs.
@@ -71,13 +68,4 @@ func (h history) limit(target float64) float64 {
 	expected := fullTarget * max(s.supply.at(s.at), h.load())
 	floor := h.load() - h.viewerLoad() + min(lightLoad*s.cpu.Allowed, maxLightLoad)
 	return min(target*s.cpu.Allowed, max(expected, floor))
-}
-
-// ceiling returns the part of the limit that other processes will probably leave.
-func (h history) ceiling(target float64) float64 {
-	var available float64
-	for _, s := range h {
-		available = max(available, s.cpu.Available)
-	}
-	return min(h.limit(target), target*availableFactor*available)
 }

@@ -1,0 +1,237 @@
+package admission
+
+import (
+	"context"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/playlist"
+	"weir/proxy/stream"
+)
+
+// A name does not show whether a file is a page: radio streams have no extension, and some segments are named like
+// images. Such a request starts on the client's slot for pages. If its response is none, it moves to the slot of its
+// stream, or is refused then.
+
+// A response is no page if it is longer than maxPageSize, or still being sent after maxPageTime.
+const (
+	maxPageSize = 4 << 20
+	maxPageTime = 10 * time.Second
+)
+
+// A pageRequest is a request that may be for a page. It stays in Gate.pages until its response has ended.
+type pageRequest struct {
+	gate   *Gate
+	viewer *proxy.Viewer
+
+	mu      sync.Mutex
+	tickets []*pageTicket // several modes may admit one request
+	isFirst bool          // it has taken the slot for pages, and so has had its turn for the CPU
+}
+
+// beginPage returns the pageRequest for v, or nil if v counts toward a stream from the start.
+func (g *Gate) beginPage(v *proxy.Viewer, k playlist.Kind) *pageRequest {
+	isPageName := k == playlist.Unknown || k == playlist.Page || k == playlist.Asset
+	if !isPageName || v.Peer || v.Publish || v.Route.Exists || v.Method == http.MethodOptions {
+		return nil
+	}
+	id := g.identify(v)
+	if g.isListed(v) || g.slots.isKnownStream(&id, v.Path) {
+		return nil
+	}
+	r := &pageRequest{gate: g, viewer: v}
+	g.pages.Store(v, r)
+	return r
+}
+
+// isListed reports whether v requests a manifest, or a file that one lists.
+func (g *Gate) isListed(v *proxy.Viewer) bool { return g.streams.Lookup(v.Path).Manifest != "" }
+
+func (r *pageRequest) end() { r.gate.pages.Delete(r.viewer) }
+
+// pageRequestOf returns the request of v while it may be for a page, and otherwise nil.
+func (g *Gate) pageRequestOf(v *proxy.Viewer) *pageRequest {
+	found, ok := g.pages.Load(v)
+	if !ok {
+		return nil
+	}
+	return found.(*pageRequest)
+}
+
+// admit is Gate.Admit for the request.
+func (r *pageRequest) admit(ctx context.Context) (proxy.Ticket, error) {
+	g := r.gate
+	t := &pageTicket{ctx: ctx, current: slotlessTicket{}}
+	if id := g.identifyPages(r.viewer); g.slots.needsPagesSlot(id.client) {
+		isNew := !g.slots.hasClient(id.client)
+		var err error
+		if t.current, err = g.takeSlot(ctx, r.viewer, g.identifyPages); err != nil {
+			return nil, err
+		}
+		r.mu.Lock()
+		r.isFirst = r.isFirst || isNew
+		r.mu.Unlock()
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.tickets = append(r.tickets, t)
+	return t, nil
+}
+
+// becomeStream moves the request to the slot of its stream, or returns the refusal of that.
+func (r *pageRequest) becomeStream() error {
+	r.end()
+	r.mu.Lock()
+	tickets, hasWaited := r.tickets, r.isFirst
+	r.tickets = nil
+	r.mu.Unlock()
+	g := r.gate
+	identify := func(v *proxy.Viewer) viewerIdentity {
+		id := g.identify(v)
+		id.hasWaited = hasWaited
+		return id
+	}
+	for _, t := range tickets {
+		if t.isClosed() {
+			continue
+		}
+		next, err := g.takeSlot(t.ctx, r.viewer, identify)
+		if err != nil {
+			t.Failed()
+			return err
+		}
+		g.slots.notePath(slotOf(next), r.viewer.Path)
+		if err := t.replace(next); err != nil {
+			t.Failed()
+			return err
+		}
+	}
+	return nil
+}
+
+func slotOf(t proxy.Ticket) *viewerSlot {
+	if request, ok := t.(*requestTicket); ok {
+		return request.viewerSlot
+	}
+	return t.(*viewerSlot)
+}
+
+// mayBePage reports whether the header of a response allows that it is a page. An error counts as one.
+func (r *pageRequest) mayBePage(code int, h http.Header) bool {
+	if code != http.StatusOK && code != http.StatusPartialContent {
+		return true
+	}
+	length := h.Get("Content-Length")
+	if code == http.StatusPartialContent {
+		_, length, _ = strings.Cut(h.Get("Content-Range"), "/")
+	}
+	size, err := strconv.ParseInt(length, 10, 64)
+	hasSize := err == nil
+	if size > maxPageSize || r.gate.isListed(r.viewer) {
+		return false
+	}
+	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+	mediaType = strings.TrimSpace(mediaType)
+	if mediaType == "" || strings.HasSuffix(mediaType, "/octet-stream") { // as a bucket sends fonts and scripts
+		return hasSize && (size == 0 || playlist.Of(r.viewer.Path) == playlist.Asset)
+	}
+	return isPageType(mediaType)
+}
+
+// isPageType reports whether a media type is that of a page, a script, an image, a font or an API response.
+func isPageType(mediaType string) bool {
+	kind, subtype, _ := strings.Cut(mediaType, "/")
+	switch kind {
+	case "image", "font":
+		return true
+	case "text":
+		return subtype != "event-stream"
+	case "application":
+		subtype = strings.TrimPrefix(subtype, "x-")
+		isData := strings.HasSuffix(subtype, "json") || (strings.HasSuffix(subtype, "xml") && subtype != "dash+xml")
+		return isData || subtype == "javascript" || subtype == "wasm" || strings.Contains(subtype, "font")
+	}
+	return false
+}
+
+// A pageTicket is the ticket of a pageRequest, whose slot may change.
+type pageTicket struct {
+	ctx context.Context // of Gate.Admit
+
+	mu       sync.Mutex
+	current  proxy.Ticket
+	closed   bool
+	isStream bool           // current has been replaced
+	rate     *proxy.BitRate // nil unless one is declared
+}
+
+var _ stream.CacheMeter = (*pageTicket)(nil)
+
+func (t *pageTicket) get() proxy.Ticket {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.current
+}
+
+func (t *pageTicket) isClosed() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.closed
+}
+
+// replace declares the bit rate to the next ticket too, and closes the old one without a success for its slot.
+func (t *pageTicket) replace(next proxy.Ticket) error {
+	t.mu.Lock()
+	unused, rate := next, t.rate
+	if !t.closed {
+		unused, t.current = t.current, next
+		t.isStream = true
+	}
+	t.mu.Unlock()
+	unused.Failed()
+	unused.Close()
+	if rate == nil || unused == next {
+		return nil
+	}
+	return next.Declare(*rate)
+}
+
+// Declare implements proxy.Ticket. Only a stream has a bit rate, so that waits for its slot.
+func (t *pageTicket) Declare(rate proxy.BitRate) error {
+	t.mu.Lock()
+	current, isStream := t.current, t.isStream
+	t.rate = &rate
+	t.mu.Unlock()
+	if !isStream {
+		return nil
+	}
+	return current.Declare(rate)
+}
+
+// Sent implements proxy.Ticket.
+func (t *pageTicket) Sent(n int) { t.get().Sent(n) }
+
+// Failed implements proxy.Ticket.
+func (t *pageTicket) Failed() { t.get().Failed() }
+
+// CountDelivery serves proxy.CountDelivery.
+func (t *pageTicket) CountDelivery(d proxy.Delivery) { proxy.CountDelivery(t.get(), d) }
+
+// CountCached implements stream.CacheMeter.
+func (t *pageTicket) CountCached(sent, filled int64) {
+	if meter, ok := t.get().(stream.CacheMeter); ok {
+		meter.CountCached(sent, filled)
+	}
+}
+
+// Close implements proxy.Ticket.
+func (t *pageTicket) Close() {
+	t.mu.Lock()
+	t.closed = true
+	t.mu.Unlock()
+	t.get().Close()
+}
