@@ -170,7 +170,8 @@ spec:
               path: /readyz{{ with .Values.readiness.exclude }}?exclude={{ join "&exclude=" . }}{{ end }}
               port: admin
             periodSeconds: 2
-            timeoutSeconds: 10
+            timeoutSeconds: 4
+            failureThreshold: 2
           {{- if $drain.preStopSeconds }}
           lifecycle:
             preStop: {sleep: {seconds: {{ $drain.preStopSeconds }}}}
