@@ -22,6 +22,7 @@ type workload struct {
 	allowed      float64       // 0 for two
 	available    float64       // what other processes or an outer quota leave; 0 for two
 	throttling   time.Duration // the delay that even an idle process has in a throttled cgroup
+	hasSpikes    bool          // every third sample misses two more periods of that cgroup
 	isContinuous bool
 	keyframes    float64 // the fraction of a viewer's cost that falls into one interval of every eight
 	batchable    float64 // the fraction of a viewer's cost that is paid per write, not per byte
@@ -90,6 +91,9 @@ func (e *simulatedEdge) work(time.Time) CPUSample {
 		e.used, e.backlog = e.used+done, e.backlog-done
 	}
 	delay := seconds(e.backlog / e.available)
+	if e.hasSpikes && e.intervals%3 == 0 {
+		delay += 200 * time.Millisecond
+	}
 	if delay+e.throttling >= maxDelay/2 {
 		e.lateAt = time.Now()
 	}
@@ -175,6 +179,10 @@ func TestCrowdThatFitsIsAdmitted(t *testing.T) {
 	f("a throttled container", workload{
 		target: 95, allowed: 0.1, available: 0.04, throttling: 70 * time.Millisecond,
 		inputs: 0.013, viewer: 0.0002, prebuffer: 0.5, isContinuous: true,
+	}, 48, 0, 4*time.Second)
+	f("a container with two busy programs", workload{
+		target: 95, allowed: 0.08, available: 0.027, throttling: 50 * time.Millisecond, hasSpikes: true,
+		inputs: 0.011, viewer: 0.0001, prebuffer: 0.5, isContinuous: true,
 	}, 48, 0, 4*time.Second)
 	rtsp := workload{target: 95, viewer: 0.001, prebuffer: 0.5, batchable: 0.7}
 	f("RTSP beyond the target", rtsp, 3200, 0, burstTimeout*3/2)

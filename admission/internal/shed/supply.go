@@ -62,10 +62,11 @@ func (h history) isLight() bool {
 }
 
 // limit returns the number of CPUs that the process may use. target is a fraction of the allowed CPUs. However small
-// the supply is, it leaves room for a light load of viewers.
+// the supply is, it leaves maxLightLoad for viewers, or half of a small quota: busy programs in the same cgroup delay
+// the process whatever it does, so its usage at such a moment may be far less than it can get.
 func (h history) limit(target float64) float64 {
 	s := h.latest()
 	expected := fullTarget * max(s.supply.at(s.at), h.load())
-	floor := h.load() - h.viewerLoad() + min(lightLoad*s.cpu.Allowed, maxLightLoad)
+	floor := h.load() - h.viewerLoad() + min(s.cpu.Allowed/2, maxLightLoad)
 	return min(target*s.cpu.Allowed, max(expected, floor))
 }
