@@ -65,23 +65,24 @@ func (h history) burst(target float64) int {
 // cost of the inputs. It is mostly noise until the crowd has doubled the audience.
 func (h history) burstSize(target float64) int {
 	now, base := h.latest(), h.latest().baseline
-	joined := float64(now.audience.Viewers - base.audience.Viewers)
-	measured := float64(now.audience.Continuous - base.audience.Continuous)
+	playing := h.last(interval)[0].audience // distant viewers need a few round trips to start
+	joined := float64(playing.Viewers - base.audience.Viewers)
+	measured := float64(playing.Continuous - base.audience.Continuous)
 	isMeasurable := measured > float64(base.audience.Viewers) && joined <= 1.25*measured
 	if !isMeasurable || now.at.Sub(base.at) > burstTimeout {
 		return 0
 	}
 	rise := h.usage(interval) - base.lull
-	newcomersUpTo := func(load float64) int {
-		spare := load*h.limit(target) - base.usage
-		if spare >= burstGrowth*rise {
-			return int((burstGrowth - 1) * measured)
+	sizeAt := func(load float64) int {
+		growth := float64(burstGrowth)
+		if spare := load*h.limit(target) - base.usage; spare < burstGrowth*rise {
+			growth = spare / rise
 		}
-		return int((spare/rise - 1) * measured)
+		return playing.Viewers + int((growth-1)*measured)
 	}
-	newcomers := newcomersUpTo(partialLoad)
-	if newcomersUpTo(burstLoad) >= now.waiting {
-		newcomers = max(newcomers, now.waiting)
+	size := sizeAt(partialLoad)
+	if all := now.audience.Viewers + now.waiting; sizeAt(burstLoad) >= all {
+		size = max(size, all)
 	}
-	return now.audience.Viewers + newcomers
+	return size
 }

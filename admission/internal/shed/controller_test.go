@@ -281,7 +281,8 @@ func TestSuddenCrowdDoesNotOverfillAnIdleEdge(t *testing.T) {
 		{viewer: 0.001}, {viewer: 0.001, prebuffer: 5, handshake: 0.001}, {viewer: 0.002, prebuffer: 1.5},
 		{viewer: 0.001, prebuffer: 3, lead: time.Second / 2},
 		{viewer: 0.0004, isContinuous: true}, {viewer: 0.002, prebuffer: 1, isContinuous: true},
-		{viewer: 0.0004, prebuffer: 1, lead: interval, isContinuous: true},
+		{viewer: 0.0004, prebuffer: 1, lead: 200 * time.Millisecond, isContinuous: true},
+		{viewer: 0.0004, prebuffer: 1, lead: 400 * time.Millisecond, isContinuous: true},
 		{viewer: 0.0004, prebuffer: 0.5, keyframes: 0.2, isContinuous: true},
 	} {
 		w.target = 95

@@ -7,8 +7,6 @@ import (
 	"os"
 	"time"
 
-	"golang.org/x/sys/unix"
-
 	"weir/proxy/cgroup"
 	"weir/proxy/host"
 )
@@ -34,12 +32,14 @@ func newSampler() func(time.Time) Utilization {
 	}
 }
 
+// totalMemory reads /proc/meminfo, which unlike sysinfo(2) has the limit of an LXC container.
 func totalMemory() int64 {
-	var info unix.Sysinfo_t
-	if unix.Sysinfo(&info) != nil {
+	var kilobytes int64
+	text, _ := os.ReadFile("/proc/meminfo")
+	if _, err := fmt.Sscanf(string(text), "MemTotal: %d kB", &kilobytes); err != nil {
 		return 0
 	}
-	return int64(uint64(info.Totalram) * uint64(info.Unit))
+	return kilobytes << 10
 }
 
 // memory returns the memory usage in percent: of the fullest cgroup, or without a limit, RSS relative to physical
