@@ -72,7 +72,9 @@ func (st *viewerSlotTable) clusterViewers() int {
 
 // enroll gives a new slot its identity in the roster. st.mu must be held.
 func (st *viewerSlotTable) enroll(p *viewerSlot) {
-	p.enrolled = roster.Viewer{Stream: groupOf(countByStream, p.stream), User: groupOf(countBySubject, p.subject)}
+	p.enrolled = roster.Viewer{
+		Stream: groupOf(countByStream, p.stream), User: groupOf(countBySubject, p.countedSubject()),
+	}
 	if p.key == (httpSlotKey{}) {
 		p.enrolled.ID, p.enrolled.IsSession = roster.ID(rand.Uint64()), true
 		return

@@ -431,13 +431,14 @@ func (g *Gate) admitOrRedirect(
 		if err = g.awaitCPU(ctx, v.Addr.Addr()); err == nil {
 			turn := time.Now()
 			p, err = admit(true)
-			if err == nil && p.since.Before(turn) && !p.isContinuous { // another request has taken the slot
+			hasJoinedSlot := err == nil && p.since.Before(turn) && !p.isContinuous
+			if hasJoinedSlot || errors.Is(err, errHasStream) { // another of the client's requests has had a turn
 				g.shedder.Viewers.Refund(turn)
 			}
 		}
 	}
-	if err == nil {
-		return p, nil
+	if err == nil || errors.Is(err, errHasStream) {
+		return p, err
 	}
 	if redirect := g.redirectHTTP(ctx, v, true); redirect != nil {
 		return nil, redirect

@@ -104,7 +104,8 @@ func TestRefusalsForLoadAreReported(t *testing.T) {
 		}
 		left, cancel := context.WithCancel(t.Context())
 		cancel()
-		if _, err := g.Admit(left, proxytest.NewViewer("http", livePlaylist, 1)); err == nil || g.shedder.Status().Shedding {
+		_, err := g.Admit(left, proxytest.NewViewer("http", livePlaylist, 1))
+		if err == nil || g.shedder.Status().Shedding {
 			t.Errorf("a client that has left: %v, %+v", err, g.shedder.Status())
 		}
 		g.Accept(addr4(1))

@@ -2,6 +2,7 @@ package admission
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 	"strings"
@@ -65,19 +66,25 @@ func (g *Gate) pageRequestOf(v *proxy.Viewer) *pageRequest {
 // admit is Gate.Admit for the request.
 func (r *pageRequest) admit(ctx context.Context) (proxy.Ticket, error) {
 	g := r.gate
-	t := &pageTicket{ctx: ctx, current: slotlessTicket{}}
-	if id := g.identifyPages(r.viewer); g.slots.needsPagesSlot(id.client) {
-		isNew := !g.slots.hasClient(id.client)
-		var err error
-		if t.current, err = g.takeSlot(ctx, r.viewer, g.identifyPages); err != nil {
-			return nil, err
+	id := g.identifyPages(r.viewer)
+	t := &pageTicket{ctx: ctx}
+	isNew := !g.slots.hasClient(id.client)
+	err := g.slots.checkPages(&id)
+	if !errors.Is(err, errHasStream) {
+		if err != nil {
+			return nil, g.logRefusal(r.viewer, err)
 		}
-		r.mu.Lock()
-		r.isFirst = r.isFirst || isNew
-		r.mu.Unlock()
+		t.current, err = g.takeSlot(ctx, r.viewer, g.identifyPages)
+	}
+	if errors.Is(err, errHasStream) {
+		t.current = slotlessTicket{}
+		isNew = false
+	} else if err != nil {
+		return nil, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	r.isFirst = r.isFirst || isNew
 	r.tickets = append(r.tickets, t)
 	return t, nil
 }
@@ -136,10 +143,17 @@ func (r *pageRequest) mayBePage(code int, h http.Header) bool {
 	}
 	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
 	mediaType = strings.TrimSpace(mediaType)
+	if method := r.viewer.Method; method != http.MethodGet && method != http.MethodHead {
+		return !isMediaType(mediaType) // the request has had its effect, which a retry after a refusal would repeat
+	}
 	if mediaType == "" || strings.HasSuffix(mediaType, "/octet-stream") { // as a bucket sends fonts and scripts
 		return hasSize && (size == 0 || playlist.Of(r.viewer.Path) == playlist.Asset)
 	}
 	return isPageType(mediaType)
+}
+
+func isMediaType(mediaType string) bool {
+	return strings.HasPrefix(mediaType, "audio/") || strings.HasPrefix(mediaType, "video/")
 }
 
 // isPageType reports whether a media type is that of a page, a script, an image, a font or an API response.

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -24,10 +25,15 @@ type site struct {
 	requests int // that have reached the origin, if they come one at a time
 }
 
+func newSite(t *testing.T, g *Gate) *site {
+	s := &site{Gate: g, t: t}
+	s.handler = s.Wrap(&siteMode{site: s})
+	return s
+}
+
 func withSite(t *testing.T, flags []string, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{Gate: newTestGate(t, flags...), t: t}
-		s.handler = s.Wrap(&siteMode{site: s})
+		s := newSite(t, newTestGate(t, flags...))
 		test(s)
 		s.slots.sample(time.Now().Add(time.Hour))
 		if st := s.slots; st.visitors != 0 || len(st.streamPaths) > 0 || len(st.http) > 0 {
@@ -55,6 +61,11 @@ func (m *siteMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	m.mu.Lock()
 	m.site.requests++
 	m.mu.Unlock()
+	if r.Form.Has("missing") {
+		ticket.Failed()
+		http.NotFound(w, r)
+		return
+	}
 	w.Header().Set("Content-Type", r.FormValue("type"))
 	if length := r.FormValue("length"); length != "" {
 		w.Header().Set("Content-Length", length)
@@ -77,15 +88,19 @@ func (m *siteMode) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(header), Done: func(int64) { ticket.Close() }}
 }
 
-// get returns the status of a client's request, or 0 if the response is aborted.
+// get returns the status of a client's request, or 0 if the response is aborted. The parameters method and user
+// describe the request.
 func (s *site) get(client int, target string) (status int) {
 	r, w := httptest.NewRequest(http.MethodGet, target, nil), httptest.NewRecorder()
+	v := proxytest.NewViewer("http", r.URL.Path, client)
+	v.Method = cmp.Or(r.FormValue("method"), http.MethodGet)
+	v.Subject = r.FormValue("user")
 	defer func() {
 		if p := recover(); p != nil && p != http.ErrAbortHandler {
 			panic(p)
 		}
 	}()
-	s.handler.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", r.URL.Path, client))))
+	s.handler.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
 	if w.Code != http.StatusOK && strings.HasSuffix(w.Body.String(), "b") {
 		s.t.Errorf("%s: a refusal has the body %q", target, w.Body)
 	}
@@ -155,6 +170,84 @@ func TestPagesDoNotProlongAStream(t *testing.T) {
 	})
 }
 
+func TestPagesCountTowardNoUser(t *testing.T) {
+	withSite(t, []string{"-admission.per-subject=1"}, func(s *site) {
+		s.want(http.StatusOK, 1, poster+"&user=anna")
+		s.want(http.StatusOK, 2, film+"&user=anna")
+		s.want(http.StatusOK, 3, poster+"&user=anna")
+		s.want(http.StatusTooManyRequests, 3, film+"&user=anna")
+	})
+}
+
+func TestVisitorKeepsItsPlaceIfItsStreamIsMissing(t *testing.T) {
+	withSite(t, []string{"-admission.viewers=1"}, func(s *site) {
+		s.want(http.StatusOK, 1, poster)
+		s.want(http.StatusNotFound, 1, "/live/index.m3u8?missing")
+		s.want(http.StatusServiceUnavailable, 2, poster)
+		s.want(http.StatusOK, 1, film)
+	})
+}
+
+func TestPostIsNotRefusedAfterItsEffect(t *testing.T) {
+	withSite(t, []string{"-admission.per-client=1"}, func(s *site) {
+		s.want(http.StatusOK, 1, film)
+		s.want(http.StatusOK, 1, "/api/order?method=POST&type=application/pdf")
+		s.want(http.StatusTooManyRequests, 1, radio+"&method=POST")
+	})
+}
+
+func TestKickedVisitorGetsNoPagesBesideAStream(t *testing.T) {
+	withSite(t, nil, func(s *site) {
+		s.want(http.StatusOK, 1, poster)
+		s.slots.kick(formatID(s.slots.lastID), time.Now().Add(time.Minute))
+		s.want(http.StatusOK, 1, film)
+		s.want(http.StatusForbidden, 1, poster)
+	})
+}
+
+func TestPosterThatItsStreamOvertakesTakesNoSlot(t *testing.T) {
+	withSite(t, []string{"-admission.per-client=1"}, func(s *site) {
+		runWithCPU(s.t, s.Gate, 0.93)
+		for s.shedder.Viewers.TryTake() {
+		}
+		var requests sync.WaitGroup
+		requests.Go(func() { s.want(http.StatusOK, 1, film) })
+		synctest.Wait()
+		requests.Go(func() { s.want(http.StatusOK, 1, poster) })
+		requests.Wait()
+		s.wantSlots(map[string]int{"/films/a.mp4": 1})
+	})
+}
+
+func TestVisitorCountsOnceInACluster(t *testing.T) {
+	withRosters(t, 2, false, []string{"-admission.viewers=1"}, func(t *testing.T, c *rosterCluster) {
+		sites := []*site{newSite(t, c.edges[0].Gate), newSite(t, c.edges[1].Gate)}
+		for n, target := range []string{poster, film, poster} {
+			sites[n%2].want(http.StatusOK, 1, target)
+			advance(2 * time.Second)
+			for _, e := range c.edges {
+				if viewers := e.roster.Len(); viewers != 1 {
+					t.Errorf("after %s, %s counts %d viewers", target, e.name, viewers)
+				}
+			}
+		}
+		sites[0].want(http.StatusServiceUnavailable, 2, poster)
+	})
+}
+
+func TestVisitorWithTheLastPlaceIsNotRedirected(t *testing.T) {
+	withRosters(t, 1, true, []string{"-admission.per-edge=1"}, func(t *testing.T, c *rosterCluster) {
+		s := newSite(t, c.edges[0].Gate)
+		s.want(http.StatusOK, 1, poster)
+		for client, want := range map[int]bool{1: false, 2: true} {
+			id := s.identify(proxytest.NewViewer("http", livePlaylist, client))
+			if s.needsOtherEdge(&id) != want {
+				t.Errorf("client %d needs another edge: %v", client, !want)
+			}
+		}
+	})
+}
+
 // These have the name of a page.
 func TestOtherResponsesKeepTheirLimits(t *testing.T) {
 	for target, refusal := range map[string]int{
@@ -193,6 +286,7 @@ func TestPagesOnTheFastPath(t *testing.T) {
 	withSite(t, []string{"-admission.per-stream=1"}, func(s *site) {
 		isHit := func(client int, path, mediaType string) bool {
 			p := &proxy.FastRequest{Path: path, Query: mediaType, Viewer: proxytest.NewViewer("http", path, client)}
+			p.Viewer.Method = http.MethodGet
 			h := s.handler.(proxy.FastHandler).Hit(p)
 			if h != nil {
 				h.Done(0)

@@ -16,8 +16,8 @@ import (
 
 // hasMediaSession reports whether a request opens a session or sends media, whatever its response is.
 func hasMediaSession(r *http.Request) bool {
-	kind, subtype, _ := strings.Cut(r.Header.Get("Content-Type"), "/")
-	isMedia := kind == "audio" || kind == "video" || strings.HasPrefix(subtype, "sdp")
+	mediaType := r.Header.Get("Content-Type")
+	isMedia := isMediaType(mediaType) || strings.HasPrefix(mediaType, "application/sdp")
 	return isMedia || r.Header["Upgrade"] != nil || r.Method == "SOURCE"
 }
 

@@ -102,6 +102,9 @@ func (g *Gate) needsOtherEdge(id *viewerIdentity) bool {
 	if st.http[id.key] != nil || st.isInRoster(id.key) || st.checkKicked(id, time.Now()) != nil {
 		return false
 	}
+	if p := st.predecessorOf(id); p != nil && p.isCounted && !g.isClosed() {
+		return false
+	}
 	r, isLimited := errors.AsType[*proxy.Refusal](st.checkLimits(id))
 	isOwnLimit := isLimited && st.o.Cluster == "off" && r.Reason != proxy.TooMany
 	return !isLimited || isOwnLimit

@@ -79,7 +79,7 @@ type viewerIdentity struct {
 
 	isForPages   bool        // see pagesStream
 	isContinuous bool        // see shed.Audience
-	successorOf  *viewerSlot // the client's slot for pages, which a new one replaces; nil in a slot
+	successorOf  *viewerSlot // the client's slot for pages, which a new one replaces; nil after a success
 	hasSlot      bool        // so its arrival has been counted
 	hasWaited    bool        // for CPU, and has been given its turn
 	isAwaited    bool        // see Gate.isAwaitedEncoder
@@ -152,6 +152,7 @@ func (v *viewerSlot) Close() {
 // recordSuccess records that a request has succeeded. table.mu must be held.
 func (v *viewerSlot) recordSuccess() {
 	v.succeeded = true
+	v.successorOf = nil
 	if v.wantsMedia || !v.playlist {
 		v.hasMedia = true
 	}

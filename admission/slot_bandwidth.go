@@ -18,6 +18,7 @@ func (st *viewerSlotTable) sample(now time.Time) {
 	defer st.mu.Unlock()
 	st.expireIdle(now)
 	st.expireDescribed(now)
+	st.removeReplacedElsewhere()
 	st.followRenames()
 	st.onChange()
 	var bytes, downloaded int64

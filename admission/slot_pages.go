@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"errors"
 	"net/netip"
 	"strings"
 	"time"
@@ -9,10 +10,14 @@ import (
 )
 
 // A client that plays nothing has one slot for all its pages, scripts, images and API responses. Its first stream
-// replaces that slot, and while it has any other, its pages need none.
+// replaces that slot, and while it has any other, its pages need none. Several users may share it, so it counts
+// toward no user's limit.
 
 // pagesStream stands for the stream of such a slot.
 const pagesStream = "/(pages)"
+
+// errHasStream says that a request for a page needs no slot.
+var errHasStream = errors.New("the client has the slot of a stream")
 
 func pagesKey(client netip.Addr) httpSlotKey {
 	return httpSlotKey{addr: client, stream: pagesStream, query: 1} // unlike the key of a folder with that name
@@ -25,6 +30,14 @@ func (g *Gate) identifyPages(v *proxy.Viewer) viewerIdentity {
 	id.isForPages = true
 	id.rate = 0
 	return id
+}
+
+// countedSubject returns the user toward whose limit the slot counts, or "".
+func (id *viewerIdentity) countedSubject() string {
+	if id.isForPages {
+		return ""
+	}
+	return id.subject
 }
 
 // replaced returns 1 if the viewer counts already, with a slot that its new one replaces, and otherwise 0.
@@ -41,6 +54,36 @@ func (st *viewerSlotTable) predecessorOf(id *viewerIdentity) *viewerSlot {
 		return nil
 	}
 	return st.http[pagesKey(id.client)]
+}
+
+// replacedInCluster is viewerIdentity.replaced, but includes a slot for pages at another edge. st.mu must be held.
+func (st *viewerSlotTable) replacedInCluster(id *viewerIdentity) int {
+	if !id.isForPages && !id.isPublisher() && st.isInRoster(pagesKey(id.client)) {
+		return 1
+	}
+	return id.replaced()
+}
+
+// removeReplacedElsewhere frees the slots for pages whose clients now play at another edge. st.mu must be held.
+func (st *viewerSlotTable) removeReplacedElsewhere() {
+	if st.roster == nil || st.visitors == 0 {
+		return
+	}
+	for _, p := range st.http {
+		if p.isForPages && p.open == 0 && st.roster.CountClient(p.enrolled.ID) > 1 {
+			st.remove(p)
+		}
+	}
+}
+
+// restorePredecessor gives a visitor its place back after p has been freed without a success, as for a stream that has
+// not begun. st.mu must be held.
+func (st *viewerSlotTable) restorePredecessor(p *viewerSlot) {
+	old := p.successorOf
+	if old == nil || !old.succeeded || st.clients[p.client] > 0 {
+		return
+	}
+	st.endRequestLocked(st.add(old.viewerIdentity, old.admittedViewer, old.since))
 }
 
 // isKnownStream reports whether a request with the usual identity id is admitted as such, without a look at its
@@ -61,12 +104,24 @@ func (st *viewerSlotTable) notePath(p *viewerSlot, path string) {
 	}
 }
 
-// needsPagesSlot reports whether a client has no slot but that for pages, at any edge.
-func (st *viewerSlotTable) needsPagesSlot(client netip.Addr) bool {
+// checkPages returns errHasStream if a request for a page needs no slot, and a refusal if its visitor has been kicked.
+func (st *viewerSlotTable) checkPages(id *viewerIdentity) error {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if st.http[pagesKey(client)] != nil {
-		return st.clients[client] == 1
+	if err := st.checkKicked(id, time.Now()); err != nil {
+		return err
 	}
-	return st.clients[client] == 0 && !st.isClientInRoster(client)
+	if st.hasOtherSlot(id.client) {
+		return errHasStream
+	}
+	return nil
+}
+
+// hasOtherSlot reports whether a client has a slot besides one for pages at this edge. st.mu must be held.
+func (st *viewerSlotTable) hasOtherSlot(client netip.Addr) bool {
+	p := st.http[pagesKey(client)]
+	if p == nil {
+		return st.clients[client] > 0 || st.isClientInRoster(client)
+	}
+	return st.clients[client] > 1 || (!p.isCounted && st.isClientInRoster(client))
 }

@@ -109,7 +109,10 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	isHTTP := id.key != (httpSlotKey{})
 	if isHTTP {
 		if p := st.http[id.key]; p != nil {
-			if err := cmp.Or(st.checkResponse(p, id), st.play(p, id, now), st.promote(p, id)); err != nil {
+			if err := st.checkResponse(p, id); err != nil {
+				return nil, err
+			}
+			if err := cmp.Or(st.play(p, id, now), st.promote(p, id)); err != nil {
 				return nil, err
 			}
 			st.beginRequest(p, id)
@@ -120,6 +123,9 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	st.described.Remove(netip.AddrPortFrom(req.addr, req.port))
 	if err := st.checkKicked(id, now); err != nil {
 		return nil, err
+	}
+	if id.isForPages && st.hasOtherSlot(id.client) { // a playlist has overtaken this request
+		return nil, errHasStream
 	}
 	id.successorOf = st.predecessorOf(id)
 	id.hasSlot = id.successorOf != nil
@@ -138,8 +144,8 @@ func (st *viewerSlotTable) admit(id *viewerIdentity, req admittedViewer, now tim
 	return st.add(*id, req, now), nil
 }
 
-// needsTurn reports whether a request is paced like a new viewer, although it has a slot. Each continuous response costs
-// as much, as behind a TCP balancer. The second may replace a connection that has broken.
+// needsTurn reports whether a request is paced like a new viewer, although it has a slot. Each continuous response
+// costs as much, as behind a TCP balancer. The second may replace a connection that has broken.
 func (v *viewerSlot) needsTurn(id *viewerIdentity) bool {
 	return id.isContinuous && v.isContinuous && v.open > 1
 }
@@ -198,18 +204,16 @@ func (st *viewerSlotTable) hasClient(client netip.Addr) bool {
 func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	o := st.o
 	subject := st.clusterCount(countBySubject, id.subject)
-	if id.replaced() > 0 && id.successorOf.subject == id.subject {
-		subject--
-	}
+	hasSubject := id.countedSubject() != ""
 	streamErr := st.checkStreamLimit(id)
 	switch {
-	case id.subject != "" && isAtLimit(subject, o.PerSubject), id.subject != "" && isAtLimit(subject, id.max):
+	case hasSubject && isAtLimit(subject, o.PerSubject), hasSubject && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
 	case isAtLimit(st.clients[id.client]-id.replaced(), o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
 	case streamErr != nil:
 		return streamErr
-	case isAtLimit(st.clusterViewers()-id.replaced(), int(o.Classes.share(id.class, int64(o.Viewers)))):
+	case isAtLimit(st.clusterViewers()-st.replacedInCluster(id), int(o.Classes.share(id.class, int64(o.Viewers)))):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	var freed proxy.BitRate
@@ -238,7 +242,6 @@ func (st *viewerSlotTable) streamViewers(stream string) int {
 func (st *viewerSlotTable) add(id viewerIdentity, req admittedViewer, now time.Time) *viewerSlot {
 	st.lastID++
 	id.stream, id.subject, id.ladder = strings.Clone(id.stream), strings.Clone(id.subject), nil
-	id.successorOf = nil
 	req.userAgent, req.user = strings.Clone(req.userAgent), id.subject
 	p := &viewerSlot{
 		table: st, viewerIdentity: id, admittedViewer: req, id: st.lastID, since: now,
@@ -307,7 +310,7 @@ func (st *viewerSlotTable) setCounted(p *viewerSlot, isCounted bool) {
 	if p.isForPages {
 		st.visitors += n
 	}
-	addCount(st.subjects, p.subject, n)
+	addCount(st.subjects, p.countedSubject(), n)
 	addCount(st.folderViewers, p.key.stream, n)
 	st.onChange()
 	st.notify()
@@ -412,6 +415,7 @@ func (st *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 	}
 	if !p.succeeded { // a client that has only received errors must not keep a slot
 		st.remove(p)
+		st.restorePredecessor(p)
 		return
 	}
 	if p.download { // the download is over, and the next one may have another bitrate

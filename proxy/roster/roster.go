@@ -107,7 +107,10 @@ func (r *Roster) Has(id ID) bool {
 }
 
 // HasClient reports whether any HTTP viewer has the same address as id.
-func (r *Roster) HasClient(id ID) bool { return r.Count(id.client()) > 0 }
+func (r *Roster) HasClient(id ID) bool { return r.CountClient(id) > 0 }
+
+// CountClient returns the number of HTTP viewers that have the client of id.
+func (r *Roster) CountClient(id ID) int { return r.Count(id.client()) }
 
 // Count returns the cluster's viewers in a group.
 func (r *Roster) Count(g Group) int {
