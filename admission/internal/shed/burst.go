@@ -51,7 +51,7 @@ func (h history) isSteady() bool {
 // burst returns the number of newcomers in a crowd of continuous viewers. Starts only make an estimate too low, so the
 // highest one of the last shortWindow holds.
 func (h history) burst(target float64) int {
-	if h.delay(0) > maxDelay {
+	if h.delay(0) > maxDelay || h.usage(capacityWindow) >= h.limit(target) {
 		return 0
 	}
 	var size int

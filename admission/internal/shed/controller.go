@@ -30,7 +30,7 @@ const (
 	// The fractions by which the audience may grow per shortWindow.
 	maxGrowth     = 2
 	minGrowth     = 0.04 // just below the target, where the newcomers' own start is most of what keeps the usage up
-	batchedGrowth = 0.15 // beyond the target
+	batchedGrowth = 0.25 // beyond the target
 
 	// fullTarget is the lowest target that asks for the whole CPU. Batching only sets in there.
 	fullTarget = 0.95
