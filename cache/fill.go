@@ -151,7 +151,7 @@ func (f *cacheFill) run() {
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onInterim})
 	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
 	defer idle.Stop()
-	if f.renewByHead(ctx) {
+	if f.renewByProbe(ctx) {
 		return
 	}
 	requested := time.Now()

@@ -68,9 +68,28 @@ func (m *objectMetadata) usability(now time.Time, d rules.RequestDirectives) rul
 	return m.Verdict.Usability(m.age(now), d)
 }
 
-// renewByHead renews the verdict on a fresh object that has no validator, for which a GET would fetch the media again.
-// It reports whether that has finished the fill.
-func (f *cacheFill) renewByHead(ctx context.Context) bool {
+// probeRequest returns a request for the first byte of a file. HEAD would not do: some origins guard only GET.
+func (a *fillRequest) probeRequest(ctx context.Context) *http.Request {
+	req := a.httpRequest(ctx)
+	req.Header["Range"] = []string{"bytes=0-0"}
+	return req
+}
+
+// probedSize returns the size of the file in the response to a probeRequest, or -1 if it has none.
+func probedSize(res *http.Response) int64 {
+	if res.StatusCode == http.StatusOK {
+		return res.ContentLength
+	}
+	_, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
+	if !ok || res.StatusCode != http.StatusPartialContent {
+		return -1
+	}
+	return size
+}
+
+// renewByProbe renews the verdict on a fresh object that has no validator, for which a fill would fetch the media
+// again. It reports whether that has finished the fill.
+func (f *cacheFill) renewByProbe(ctx context.Context) bool {
 	if f.cached == nil || f.stale != nil {
 		return false
 	}
@@ -80,24 +99,22 @@ func (f *cacheFill) renewByHead(ctx context.Context) bool {
 	if !m.needsVerdict(time.Now()) || !isFresh || !isFile || !f.request.canValidate(m) {
 		return false
 	}
-	req := f.request.httpRequest(ctx)
-	req.Method = http.MethodHead
-	res, err := f.c.roundTrip(req, f.attempts)
+	res, err := f.c.roundTrip(f.request.probeRequest(ctx), f.attempts)
 	if err != nil {
 		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return true
 	}
-	res.Body.Close() //nolint:errcheck // it is empty
+	closeBody(res)
 	if sharing.IsFailure(res) {
 		return f.serveStale(false)
 	}
-	if res.StatusCode != http.StatusOK || res.ContentLength != m.Size { // a signature may cover the method
+	if probedSize(res) != m.Size {
 		f.cached.expire()
 		return false
 	}
 	f.cached.update(func(m *objectMetadata) { m.Accepted = sharing.AcceptedAt(res.Header) })
 	f.c.metrics.validated.inc()
-	f.result.object, f.result.status = f.cached, res.StatusCode
+	f.result.object, f.result.status = f.cached, http.StatusOK
 	f.finish(outcomeValidated, nil)
 	return true
 }
@@ -140,8 +157,7 @@ func (c *Cache) testQuery(o *object, viewer netip.Addr) {
 	m := o.meta.Load()
 	a := c.newRefetchRequest(m)
 	a.Key = c.keys.From(a.Key.Host(), m.Path, "")
-	req := a.httpRequest(c.background.ctx)
-	req.Method = http.MethodHead
+	req := a.probeRequest(c.background.ctx)
 	if !m.isMedia() {
 		sharing.SetClient(req.Header, viewer)
 	}
@@ -150,10 +166,10 @@ func (c *Cache) testQuery(o *object, viewer netip.Addr) {
 		time.AfterFunc(verdict.TTL, func() { o.isQueryTested.Store(false) })
 		return
 	}
-	if res.StatusCode != http.StatusOK || sharing.ForbidsSharing(m.Class, res) {
+	if probedSize(res) < 0 || sharing.ForbidsSharing(m.Class, res) {
 		return
 	}
-	if res.ContentLength == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {
+	if probedSize(res) == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {
 		o.update(func(m *objectMetadata) { m.IgnoresQuery = true })
 	}
 }

@@ -32,7 +32,7 @@ func (o *checkingOrigin) serve(w http.ResponseWriter, req *http.Request) {
 	case !strings.Contains(text.String(), "good"):
 		w.WriteHeader(http.StatusForbidden)
 	default:
-		if req.Method == http.MethodGet && req.Header["If-None-Match"] == nil {
+		if req.Header.Get("Range") != "bytes=0-0" && req.Header["If-None-Match"] == nil {
 			o.bodies.Add(1)
 		}
 		serveText("media", o.header...)(w, req)
@@ -147,6 +147,7 @@ func TestQueryThatTheOriginIgnoresNeedsNoVerdict(t *testing.T) {
 		want         int
 	}{
 		"same file":  {serveText("media", "Etag", `"a"`), 200},
+		"ranges":     {serveFile("media", `"a"`), 200},
 		"other ETag": {serveText("media", "Etag", `"b"`), 503},
 		"weak ETag":  {serveText("media", "Etag", `W/"a"`), 503},
 		"other size": {serveText("preview", "Etag", `"a"`), 503},
@@ -173,6 +174,33 @@ func TestQueryThatTheOriginIgnoresNeedsNoVerdict(t *testing.T) {
 					pass(verdict.TTL)
 					r.expect(r.getAs(4, path+"?t=good"), c.want, "*", "")
 				})
+			})
+		}
+	}
+}
+
+func TestExpiredLinkEndsAlthoughHeadIsUnguarded(t *testing.T) {
+	for _, etag := range []string{`"a"`, ""} {
+		for _, serve := range []http.HandlerFunc{
+			serveFile("media", etag), serveText("media", "Etag", etag, "Cache-Control", "max-age=600"),
+		} {
+			inBubble(t, func(t bubble) {
+				var isExpired atomic.Bool
+				r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+					if req.Method == http.MethodGet && (isExpired.Load() || !isGood(req)) {
+						w.WriteHeader(http.StatusForbidden)
+						return
+					}
+					serve(w, req)
+				})
+				for viewer := range 2 {
+					r.expect(r.getAs(1+viewer, "/a.mp4?md5=good"), 200, "media", "")
+					pass(verdict.TTL)
+				}
+				r.expect(r.getAs(1, "/a.mp4?md5=good"), 200, "media", "fwd-status=")
+				isExpired.Store(true)
+				pass(verdict.TTL)
+				r.expect(r.getAs(3, "/a.mp4?md5=good"), 403, "", "")
 			})
 		}
 	}
