@@ -171,7 +171,7 @@ func (t *fillResponse) wouldDisplaceFile() bool {
 // and the body can still be read from its start.
 func (t *fillResponse) store(m *objectMetadata) bool {
 	m.Size = t.res.ContentLength
-	sliceable := rules.StrongValidator(m.Header) != "" && acceptsRanges(m.Header) && !t.isListedRange(m.Status)
+	sliceable := originbody.CanCombine(m.Header) && acceptsRanges(m.Header) && !t.isListedRange(m.Status)
 	if t.data != nil {
 		m.Size, sliceable = int64(len(t.data)), false
 	}
@@ -187,10 +187,10 @@ func (t *fillResponse) store(m *objectMetadata) bool {
 }
 
 // canRefetch reports whether the edge can later fetch missing ranges of the object without a viewer's request. That
-// needs a strong validator. The request must also have had no credentials other than the headers in Vary, because only
-// those are stored.
+// needs validators that identify the version. The request must also have had no credentials other than the headers in
+// Vary, because only those are stored.
 func (t *fillResponse) canRefetch(m *objectMetadata) bool {
-	return rules.StrongValidator(m.Header) != "" && t.request.CanRepeatAlone(m.Vary)
+	return originbody.CanCombine(m.Header) && t.request.CanRepeatAlone(m.Vary)
 }
 
 // acceptsRanges reports whether the origin serves ranges. Azure Blob Storage does so without saying it.

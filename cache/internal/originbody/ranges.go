@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -82,6 +83,21 @@ type File struct {
 	NewRequest func() *http.Request // returns the request for the whole file
 	Send       func(*http.Request) (*http.Response, error)
 	HasUnkeyed bool // the requests have credentials that are not in the key
+}
+
+// CanCombine reports whether the ranges of a file with this header can be told from those of another version. That
+// needs a strong validator (RFC 9110 §15.3.7.3), or what Express sends: a weak ETag beside a strong date, on a body that
+// is not encoded. If-Range may carry neither of those, so each range must repeat both.
+func CanCombine(h http.Header) bool {
+	return rules.StrongValidator(h) != "" || hasWeakTagAndStrongDate(h)
+}
+
+func hasWeakTagAndStrongDate(h http.Header) bool {
+	isWeak := strings.HasPrefix(rules.SingleValue(h, "Etag"), "W/")
+	if !isWeak || !rules.IsIdentity(h.Get("Content-Encoding")) {
+		return false
+	}
+	return rules.StrongValidator(http.Header{"Last-Modified": h["Last-Modified"], "Date": h["Date"]}) != ""
 }
 
 // Open returns a reader for the range s. It sends a request on the first read.
@@ -179,8 +195,7 @@ func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to in
 			return 0, fmt.Errorf("%w: requested bytes %d to %d, got Content-Range %q", ErrNoSlice, requested.From,
 				requested.To-1, res.Header.Get("Content-Range"))
 		}
-		if size != f.Size || rules.HeaderDiffers(res.Header, f.Header, "Etag") ||
-			rules.HeaderDiffers(res.Header, f.Header, "Last-Modified") || f.isRecoded(res.Header) {
+		if size != f.Size || f.hasOtherValidator(res.Header) || f.isRecoded(res.Header) {
 			return 0, store.ErrChanged // the origin may have ignored If-Range
 		}
 		return s.To, nil
@@ -191,6 +206,14 @@ func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to in
 		return 0, fmt.Errorf("%w: got %s", ErrNoSlice, res.Status)
 	}
 	return 0, fmt.Errorf("requested a slice, got %s", res.Status)
+}
+
+// hasOtherValidator reports whether the validators of a 206 are not those of this version.
+func (f File) hasOtherValidator(part http.Header) bool {
+	mustRepeat := hasWeakTagAndStrongDate(f.Header)
+	return slices.ContainsFunc([]string{"Etag", "Last-Modified"}, func(name string) bool {
+		return rules.HeaderDiffers(part, f.Header, name) || (mustRepeat && part.Get(name) == "")
+	})
 }
 
 // isRecoded reports whether a 206 has a different Content-Encoding from this version. The response to a request with
