@@ -41,6 +41,7 @@ type cacheFill struct {
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
 
 	decodableOnly bool // accept only content encodings that the edge can decode
+	hasOwnLink    bool // see isRangeOfOwnLink
 	hasOwnRange   bool // see needsOwnRange
 	noCache       bool // make upstream caches revalidate
 	invalidated   bool // an unsafe request for the key has succeeded meanwhile; set by the table
@@ -248,6 +249,7 @@ func (f *cacheFill) originRequest(ctx context.Context) *http.Request {
 	if f.stale != nil {
 		maps.Copy(req.Header, rules.ConditionalHeader(f.stale.meta.Load().Header))
 	}
+	f.hasOwnLink = f.isRangeOfOwnLink()
 	f.hasOwnRange = f.needsOwnRange()
 	if f.hasOwnRange {
 		maps.Copy(req.Header, f.request.viewerRange)

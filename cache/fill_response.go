@@ -316,7 +316,7 @@ func (h *leaderResponseBody) Close() error {
 func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	m.Audience = t.traitsOf(m)
 	o := newObject(t.c.store, m)
-	o.hasSeveralClients.Store(b.Partial || t.request.IsDocument && !m.isPersonal())
+	o.hasSeveralClients.Store((b.Partial && !t.hasOwnLink) || (t.request.IsDocument && !m.isPersonal()))
 	b.Begin(&o.Object)
 	t.incoming = b
 	if t.data != nil { // a buffered playlist is published complete

@@ -11,7 +11,7 @@ import (
 
 // An origin checks a link when a request begins. Slices turn one request into several, so a link that expires would cut
 // the running response. A range that only one viewer may have therefore goes to the origin as it is. A link is sliced
-// once a second address has used it.
+// once a second address has used it, and for a range that is no longer than a slice, which takes one request.
 
 var rangeHeaders = []string{"Range", "If-Range", "If-Match", "If-Unmodified-Since"}
 
@@ -39,6 +39,20 @@ func (a *fillRequest) linkID() string {
 
 // needsOwnRange reports whether the fill sends the viewer's range as it is.
 func (f *cacheFill) needsOwnRange() bool {
+	return f.hasOwnLink && (f.request.IsDocument || !f.c.isShortRange(f.request.viewerRange))
+}
+
+// isShortRange reports whether a request is for one range that is no longer than a slice.
+func (c *Cache) isShortRange(h http.Header) bool {
+	specs, ok := rules.ParseRange(rules.SingleValue(h, "Range"))
+	if !ok || len(specs) != 1 || specs[0].To < 0 {
+		return false
+	}
+	return specs[0].To-max(specs[0].From, 0) <= c.opt.slice()
+}
+
+// isRangeOfOwnLink reports whether the fill is for a range that only its leader is known to be allowed.
+func (f *cacheFill) isRangeOfOwnLink() bool {
 	a := f.request
 	switch {
 	case a.viewerRange == nil:
@@ -79,6 +93,9 @@ func (t *fillResponse) handleOwnRange() {
 func (v *viewerRequest) wouldSliceOwnLink(b *responseBodyPlan, m *objectMetadata) bool {
 	isOwn := m.Sliced && m.dependsOnCredential() && !b.o.hasSeveralClients.Load()
 	if !isOwn || v.status.stored || !sharing.ClientOf(v.req).IsValid() {
+		return false
+	}
+	if !m.isPersonal() && v.c.isShortRange(v.req.Header) && b.form() == rangeForm {
 		return false
 	}
 	return slices.ContainsFunc(b.ranges, func(s rules.ByteRange) bool {

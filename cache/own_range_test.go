@@ -1,13 +1,16 @@
 package cache
 
 import (
+	"fmt"
 	"net/http"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/verdict"
 )
 
 func TestRangeOfAPersonalLinkIsNotSliced(t *testing.T) {
@@ -32,13 +35,44 @@ func TestRangeOfAPersonalLinkIsNotSliced(t *testing.T) {
 						t.Fatalf("the origin has not got exactly %s", header)
 					}
 				}
-				f("bytes=100-199", body[100:200])
+				f("bytes=100-2000099", body[100:2000100])
 				f("bytes=48-", body[48:])
 				f("bytes=0-", body)
 				r.expect(r.get(request[0], request[1:]...), 200, body, "; hit")
 			})
 		})
 	}
+}
+
+func TestShortRangesOfAPersonalLinkAreCached(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		body := randomBytes(8 << 20)
+		var isExpired atomic.Bool
+		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if isExpired.Load() {
+				w.WriteHeader(http.StatusForbidden)
+				return
+			}
+			serveFile(body, `"a"`)(w, req)
+		})
+		get := func(from, to int) testResponse {
+			return r.get("/a.mp4?md5=x", "Range", fmt.Sprintf("bytes=%d-%d", from, to-1))
+		}
+		for range 3 {
+			for from := 0; from < 3<<20; from += 1 << 20 {
+				r.expect(get(from, from+1<<20), 206, body[from:from+1<<20], "")
+			}
+			pass(time.Second)
+			r.expectOriginRequests("", 3)
+		}
+		r.expect(get(4<<20, 8<<20), 206, body[4<<20:], "")
+		if all := r.origin.requests(""); len(all) != 4 || all[3].Header["If-Range"] != nil {
+			t.Errorf("a long range has been sliced: %d requests", len(all))
+		}
+		isExpired.Store(true)
+		pass(verdict.TTL)
+		r.expect(get(0, 100), 403, "", "")
+	})
 }
 
 // ffmpeg seeks before it closes its first connection.
@@ -58,7 +92,7 @@ func TestSeekInAPersonalLinkIsNotSliced(t *testing.T) {
 }
 
 func TestLinkOfSeveralViewersIsSliced(t *testing.T) {
-	for _, target := range []string{"/a.mp4?id=7", "/a.zip"} {
+	for target, ownRanges := range map[string]int{"/a.mp4?id=7": 0, "/a.zip?v=1": 1} {
 		inBubble(t, func(t bubble) {
 			body := randomBytes(3 << 20)
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
@@ -67,9 +101,14 @@ func TestLinkOfSeveralViewersIsSliced(t *testing.T) {
 				serveFile(body, `"a"`)(w, req)
 			})
 			together(10, func(i int) { r.expect(r.getAs(i, target, "Range", "bytes=5-9"), 206, body[5:10], "") })
-			r.expectOriginRequests("", 2)
+			r.expectOriginRequests("", ownRanges+1)
 			together(10, func(i int) { r.expect(r.getAs(i, target, "Range", "bytes=-9"), 206, body[3<<20-9:], "") })
-			r.expectOriginRequests("", 3)
+			r.expectOriginRequests("", ownRanges+2)
+			long := func(i int) {
+				r.expect(r.getAs(i, target+"2", "Range", "bytes=5-2000004"), 206, body[5:2000005], "")
+			}
+			together(10, long)
+			r.expectOriginRequests("", ownRanges+4)
 		})
 	}
 }
