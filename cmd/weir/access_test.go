@@ -30,9 +30,9 @@ func TestViewersWithoutBackChannelShareThePull(t *testing.T) {
 					t.Fatalf("%q: %s: %+v, %v; want %d", rest, method, m, err, status)
 				}
 			}
-			want(551, "DESCRIBE", "", "Require: www.onvif.org/ver20/backchannel")
-			want(200, "DESCRIBE", "", "Accept: application/sdp")
-			want(200, "SETUP", "/trackID=0", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1")
+			const option = "Require: www.onvif.org/ver20/backchannel"
+			want(200, "DESCRIBE", "", option)
+			want(200, "SETUP", "/trackID=0", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1\r\n"+option)
 			if n := camera.Counts().Requests["SETUP"]; viewer == 0 {
 				first = n
 			} else if n != first {

@@ -2,28 +2,30 @@ package relay
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"slices"
-	"strings"
 
 	"weir/proxy"
 	"weir/proxy/optional"
+	"weir/proxy/rtsp"
 	"weir/proxy/sdp"
 	"weir/proxy/wire"
 )
 
-// backChannelOption asks for a track from the viewer to the camera's speaker (ONVIF Streaming §5.3). That is a write.
-const backChannelOption = "www.onvif.org/ver20/backchannel"
+// A request for a back channel is a write. If the viewer can have none, it is served as if it had not asked.
 
-// errNoBackChannel is the 551 after which a client repeats its DESCRIBE without the option.
+// errNoBackChannel says that a DESCRIBE is to be repeated without the option.
 var errNoBackChannel = &proxy.Refusal{
 	Reason: proxy.UnknownFeature, Err: errors.New("the origin offers no back channel, or the viewer may not write"),
 }
 
+// errReplayed ends the relay's use of a connection whose first request passes the handler chain again.
+var errReplayed = errors.New("the request is served without a back channel")
+
 func requiresBackChannel(req *wire.Request) bool {
-	return slices.ContainsFunc(req.Header.Values("Require"), func(options string) bool {
-		return strings.Contains(strings.ToLower(options), "backchannel")
-	})
+	_, found := rtsp.WithoutBackChannel(req.Header)
+	return found
 }
 
 func describesBackChannel(req *wire.Request) bool {
@@ -47,16 +49,46 @@ func mayOfferBackChannel(res *wire.Response) bool {
 	return s.BackChannel() || isSpeaker
 }
 
-// release returns an idle connection to the front, so that the viewer's next DESCRIBE can join a shared pull. It
-// reports whether it has done so.
-func (c *viewerConn) release() bool {
-	if uc := c.upstream.Load(); uc != nil && uc.hasSessions() {
-		return false
+// checkBackChannel returns errNoBackChannel if a DESCRIBE with the response res is to be repeated.
+func (c *viewerConn) checkBackChannel(tx *originTransaction, res *wire.Response) error {
+	if tx.req.Method != "DESCRIBE" {
+		return nil
 	}
-	conn, ok := c.rc.Conn.(optional.Releaser)
-	if !ok || len(c.slots) > 0 || c.in.HasInput() {
-		return false
+	isLacking := !mayOfferBackChannel(res)
+	c.lacksBackChannel.Store(isLacking && res.Code == 200)
+	if isLacking && requiresBackChannel(tx.req) && (res.Code != 200 || c.canReplay(tx)) {
+		return errNoBackChannel
 	}
-	conn.Release()
-	return true
+	return nil
+}
+
+// canReplay reports whether tx can go back to the front, and so join a shared pull. Only the first request of a
+// connection can: a later one may answer the challenge of this origin connection.
+func (c *viewerConn) canReplay(tx *originTransaction) bool {
+	_, ok := c.rc.Conn.(optional.Replayer)
+	return ok && tx.number == 1 && !c.in.HasInput()
+}
+
+// describeWithoutBackChannel serves a DESCRIBE that has got no back channel.
+func (c *viewerConn) describeWithoutBackChannel(ctx context.Context, tx *originTransaction) error {
+	if !c.canReplay(tx) {
+		tx.req.Header, _ = rtsp.WithoutBackChannel(tx.req.Header)
+		return c.forwardSessionless(ctx, tx)
+	}
+	first := *c.rc.First
+	first.Header, _ = rtsp.WithoutBackChannel(first.Header)
+	c.mu.Lock()
+	c.queue = nil
+	c.mu.Unlock()
+	c.rc.Conn.(optional.Replayer).Replay(&first)
+	return errReplayed
+}
+
+// viewerHeader returns the header of a request, without an option for a back channel that the viewer cannot have.
+func (uc *upstreamConn) viewerHeader(req *wire.Request) wire.Header {
+	if uc.canSendMedia() && !uc.viewer.lacksBackChannel.Load() {
+		return req.Header
+	}
+	h, _ := rtsp.WithoutBackChannel(req.Header)
+	return h
 }

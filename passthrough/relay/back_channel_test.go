@@ -7,30 +7,62 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/proxy/wire"
 )
+
+const backChannelOption = "www.onvif.org/ver20/backchannel"
 
 func TestBackChannelIsAWrite(t *testing.T) {
 	withSpeaker := liveSDP(1) + proxytest.SDPBackchannel
-	f := func(login, options string, status int, body string, want int) {
+	// The origin gets the option with as many DESCRIBEs as there are statuses for it, and then without it.
+	f := func(login, options, body string, statuses []int, isOffered bool) {
 		t.Helper()
 		o := newScriptedOrigin(t)
 		p := newEdge(t, testOptions, strings.Replace(o.url(), "//", "//"+login, 1)+options).dial("/cam")
+		expect := func(l *scriptedConn, method string, hasOption bool) *wire.Request {
+			t.Helper()
+			req := l.request(method)
+			if requiresBackChannel(req) != hasOption || req.Header.Get("Require") != "other" {
+				t.Errorf("%s%s, %v: %s has Require: %q", login, options, statuses, method, req.Header.Values("Require"))
+			}
+			return req
+		}
 		p.Send("DESCRIBE", "", "Require", "other", "Require", backChannelOption)
-		if status != 0 {
-			l := o.accept()
-			l.reply(l.request("DESCRIBE"), status, body, "Content-Type", "application/sdp")
+		l := o.accept()
+		for _, status := range statuses {
+			l.reply(expect(l, "DESCRIBE", true), status, body, "Content-Type", "application/sdp")
 		}
-		if got := p.WantStatus(want).Header.Get("Unsupported"); want == 551 && got != backChannelOption {
-			t.Errorf("Unsupported: %q", got)
+		if !isOffered {
+			l = o.accept()
+			l.reply(expect(l, "DESCRIBE", false), 200, liveSDP(1), "Content-Type", "application/sdp")
 		}
+		p.WantStatus(200)
+		p.Send("SETUP", "/trackID=0", "Transport", overTCP, "Require", "other", "Require", backChannelOption)
+		expect(l, "SETUP", isOffered)
 	}
-	f("u:p@", "", 0, "", 551)
-	f("u:p@", "#writes", 200, withSpeaker, 200)
-	f("u:p@", "#writes", 200, liveSDP(1), 551)
-	f("", "", 200, withSpeaker, 200)
-	f("", "", 200, liveSDP(0)+proxytest.SDPBackchannel, 200)
-	f("", "", 401, "", 401)
-	f("", "", 453, "", 551)
+	f("u:p@", "", withSpeaker, nil, false)
+	f("u:p@", "#writes", withSpeaker, []int{200}, true)
+	f("u:p@", "#writes", liveSDP(1), []int{200}, false)
+	f("", "", withSpeaker, []int{200}, true)
+	f("", "", liveSDP(0)+proxytest.SDPBackchannel, []int{200}, true)
+	f("", "", "", []int{551}, false)
+}
+
+// The response to a challenge is valid only on its origin connection, and perhaps only once.
+func TestLoginWithoutBackChannelIsNotRepeated(t *testing.T) {
+	o := newScriptedOrigin(t)
+	p := newEdge(t, testOptions, o.url()).dial("/cam")
+	p.Send("DESCRIBE", "", "Require", backChannelOption)
+	l := o.accept()
+	l.reply(l.request("DESCRIBE"), 401, "", "WWW-Authenticate", `Basic realm="cam"`)
+	p.WantStatus(401)
+	p.Send("DESCRIBE", "", "Require", backChannelOption, "Authorization", "Basic dTpw")
+	l.reply(l.request("DESCRIBE"), 200, liveSDP(1), "Content-Type", "application/sdp")
+	p.WantStatus(200)
+	p.Send("SETUP", "/trackID=0", "Transport", overTCP, "Require", backChannelOption)
+	if requiresBackChannel(l.request("SETUP")) {
+		t.Error("the origin has got the option with SETUP")
+	}
 }
 
 // A track may be a back channel although the viewer has sent no Require.

@@ -72,8 +72,8 @@ func (c *viewerConn) forwardSessionless(ctx context.Context, tx *originTransacti
 			for _, s := range silent { // another origin responded, so the request did not cause these failures
 				s.link.Fail(s.cause())
 			}
-			if describesBackChannel(tx.req) && !mayOfferBackChannel(res) {
-				return errNoBackChannel
+			if err := c.checkBackChannel(tx, res); err != nil {
+				return err
 			}
 			return uc.finishTransaction(tx, res)
 		case err == nil:

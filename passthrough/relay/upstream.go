@@ -177,14 +177,15 @@ func (uc *upstreamConn) send(tx *originTransaction) error {
 	if err != nil {
 		return &proxy.Refusal{Reason: proxy.BadRequest, Err: err}
 	}
-	if requiresBackChannel(tx.req) && !uc.canSendMedia() {
+	if describesBackChannel(tx.req) && !uc.canSendMedia() && !uc.hasSessions() {
 		return errNoBackChannel
 	}
 	if err := uc.enqueue(tx); err != nil {
 		return err
 	}
 	out := &wire.Request{Method: tx.req.Method, URL: target, Body: tx.req.Body}
-	out.Header = requestHeader(withoutHeaders(tx.req.Header, uc.droppedHeaders(tx)...), uc.headerRewrite(tx, target))
+	header := withoutHeaders(uc.viewerHeader(tx.req), uc.droppedHeaders(tx)...)
+	out.Header = requestHeader(header, uc.headerRewrite(tx, target))
 	uc.write(out.Append(nil))
 	return nil
 }

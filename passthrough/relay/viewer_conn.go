@@ -1,7 +1,6 @@
 package relay
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"io"
@@ -53,6 +52,8 @@ type viewerConn struct {
 	lastBlocked   moment.Time  // end of the last write that blocked
 
 	fullOrigins atomic.Pointer[[]string] // those that have refused the pending PLAY; see isFullAtPlay
+
+	lacksBackChannel atomic.Bool // by the latest SDP
 
 	cancel context.CancelFunc // cancels the context of serve
 
@@ -220,14 +221,11 @@ func (c *viewerConn) handleRequest(ctx context.Context, req *wire.Request) error
 	c.queue = append(c.queue, tx)
 	c.mu.Unlock()
 	err := c.forward(ctx, tx)
-	if err == nil || errors.Is(err, errStreamChanged) {
+	if err == nil || errors.Is(err, errStreamChanged) || errors.Is(err, errReplayed) {
 		return err
 	}
 	refusal := proxy.Refused(err)
 	c.refuse(tx, refusal)
-	if errors.Is(err, errNoBackChannel) && c.release() {
-		return err
-	}
 	if refusal.Reason == proxy.BadRequest {
 		c.reportAbuse()
 		return err
@@ -249,8 +247,7 @@ func (c *viewerConn) refuse(tx *originTransaction, r *proxy.Refusal) {
 	outcome.Of(c.relay.Env.Gate).Refuse(c.rc.Viewer, tx.req.Method, r)
 	res := r.Response(tx.req)
 	if r.Reason == proxy.UnknownFeature {
-		options := strings.Join(unsupportedOptions(tx.req.Header), ", ")
-		res.Header.Add("Unsupported", cmp.Or(options, backChannelOption))
+		res.Header.Add("Unsupported", strings.Join(unsupportedOptions(tx.req.Header), ", "))
 	}
 	c.respond(tx, res)
 }
@@ -288,10 +285,13 @@ func (c *viewerConn) forward(ctx context.Context, tx *originTransaction) error {
 	if tx.upstream = uc; uc != nil && uc.hasSessions() {
 		return tx.upstream.forward(ctx, tx)
 	}
+	if describesBackChannel(tx.req) {
+		c.lacksBackChannel.Store(false)
+	}
 	err = c.forwardSessionless(ctx, tx)
 	if err != nil && describesBackChannel(tx.req) { // a shared pull may serve the viewer even if the origin is full
 		c.log.Debug("no back channel", zap.Error(err))
-		return errNoBackChannel
+		return c.describeWithoutBackChannel(ctx, tx)
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -52,6 +53,12 @@ func (f *Front) readmitRTSP(ctx context.Context, c *conn, rc *proxy.RTSPConn) *p
 	old, ok := rc.Conn.(*rtspConn)
 	if !ok || !old.isReleased.Load() || old.SetWriteDeadline(time.Time{}) != nil {
 		return nil
+	}
+	if first := old.nextFirst; first != nil {
+		first.Raw = first.Append(nil)
+		next := &rtspConn{Conn: old.Conn, socket: c, idleTimeout: old.idleTimeout}
+		next.replay = slices.Concat(first.Raw, old.replay)
+		return proxy.NewRTSPConn(next, first, rc.Viewer, c.TCP(), c.Sent)
 	}
 	return f.admitRTSP(ctx, c, func() net.Conn { return old.Conn })
 }
@@ -291,6 +298,7 @@ type rtspConn struct {
 	idleTimeout time.Duration
 	replay      []byte // returned first by Read; owned by the reading goroutine
 	isReleased  atomic.Bool
+	nextFirst   *wire.Request // see Replay
 
 	mu           sync.Mutex // also held while the socket's deadline is set, to keep them in order
 	readDeadline time.Time  // set by the handler; zero for none
@@ -300,6 +308,14 @@ var _ optional.Releaser = (*rtspConn)(nil)
 
 // Release implements optional.Releaser.
 func (c *rtspConn) Release() { c.isReleased.Store(true) }
+
+var _ optional.Replayer = (*rtspConn)(nil)
+
+// Replay implements optional.Replayer.
+func (c *rtspConn) Replay(first *wire.Request) {
+	c.nextFirst = first
+	c.Release()
+}
 
 // Close implements [net.Conn].
 func (c *rtspConn) Close() error {

@@ -6,6 +6,8 @@ import (
 	"context"
 	"net/http"
 	"net/netip"
+
+	"weir/proxy/wire"
 )
 
 // A DeliveryCounter is a proxy.Ticket that counts responses by D, which is proxy.Delivery.
@@ -48,6 +50,10 @@ type PartError interface{ Part() string }
 // A Releaser is the Conn of a proxy.RTSPConn that a mode can give up between two requests. After Release, Close leaves
 // it open, and once the mode has returned, the next request passes admission control and the handler chain anew.
 type Releaser interface{ Release() }
+
+// A Replayer is a Releaser that a mode can also give up before it has answered the first request. Once the mode has
+// returned, the handler chain gets the same viewer anew, with first in place of that request.
+type Replayer interface{ Replay(first *wire.Request) }
 
 // A Placer is a balancer that lets the edges of a cluster agree on the origin of a live stream. The edge that owns a
 // segment may never see its manifest, which may be personal or in another folder.

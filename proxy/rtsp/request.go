@@ -62,6 +62,7 @@ func (c *Conn) validate(req *wire.Request) error {
 		req.Header.Count("Session") > 1 {
 		return c.badRequest(nil)
 	}
+	req.Header, _ = WithoutBackChannel(req.Header)
 	switch {
 	case req.Method == "ANNOUNCE" || req.Method == "RECORD":
 		return &proxy.Refusal{Reason: proxy.ReadOnly}

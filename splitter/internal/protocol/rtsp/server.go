@@ -183,8 +183,8 @@ func playersOf[P rtsp.Player](c *rtsp.Conn) (all []P) {
 func (s *Server) isForNextMode(ctx context.Context, rc *proxy.RTSPConn) bool {
 	req, v := rc.First, rc.Viewer
 	switch require := req.Header.Get("Require"); {
-	case strings.Contains(require, "backchannel"):
-		return s.cfg.HasRelay // otherwise the response is 551
+	case strings.Contains(require, "backchannel") && s.cfg.HasRelay: // otherwise the option is ignored
+		return true
 	case strings.Contains(require, "onvif-replay") && !s.vodSessions.has(v.Path):
 		return true
 	case req.Header.Get("Session") != "":
