@@ -160,6 +160,7 @@ func New(o Options, env proxy.Env) (*Cache, error) {
 	}
 	c.forward = forward.New(forward.Options{
 		Upstream: uncachedTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
+		IsDefaultTimeout: o.isDefaultTimeout,
 	})
 	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
 	c.purges.handler = purge.NewHandler(purgeAdapter{c}, c.purges.broadcaster.Send)

@@ -152,6 +152,9 @@ func (f *cacheFill) run() {
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onInterim})
 	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
 	defer idle.Stop()
+	if f.c.opt.isDefaultTimeout {
+		idle.ExtendHeader(f.extendTimeout)
+	}
 	if f.renewByProbe(ctx) {
 		return
 	}
@@ -190,6 +193,16 @@ func (f *cacheFill) run() {
 	}
 	t.handle()
 	f.judgePrefetch()
+}
+
+// extendTimeout returns how much longer to wait for the header after the timeout: not at all if another origin or a
+// stale copy could answer.
+func (f *cacheFill) extendTimeout() time.Duration {
+	if f.attempts.Origins() > 1 || f.canServeStale(true) {
+		return 0
+	}
+	f.trace.MarkOverdue()
+	return forward.LastResortTimeout - f.c.opt.Timeout
 }
 
 // judgePrefetch records a finished prefetch whose object no viewer can be served from.
@@ -312,17 +325,20 @@ func (f *cacheFill) failOrServeStale(err error) {
 // serveStale gives the waiting viewers the stale cached object if it may be served after an origin error, and reports
 // whether it did. gone is true if the origin sent no usable response.
 func (f *cacheFill) serveStale(gone bool) bool {
-	o := f.cached
-	if o == nil || o.IsInvalid() {
+	if !f.canServeStale(gone) {
 		return false
 	}
-	m := o.meta.Load()
-	if !m.Verdict.CanServeOnError(m.age(time.Now()), gone) {
-		return false
-	}
-	f.result.object = o
+	f.result.object = f.cached
 	f.finish(outcomeStale, nil)
 	return true
+}
+
+func (f *cacheFill) canServeStale(gone bool) bool {
+	if f.cached == nil || f.cached.IsInvalid() {
+		return false
+	}
+	m := f.cached.meta.Load()
+	return m.Verdict.CanServeOnError(m.age(time.Now()), gone)
 }
 
 // abort ends a fill that panicked. Its waiters and readers get an error, and the incomplete object is dropped.

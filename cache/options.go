@@ -54,6 +54,8 @@ type Options struct {
 
 	rules     *httprule.Set // may be nil
 	maxLoaded int           // overrides loadedLimit in tests
+
+	isDefaultTimeout bool // see forward.LastResortTimeout
 }
 
 const defaultWriteTimeout = 30 * time.Second
@@ -83,7 +85,8 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 	fs.StringVar(&o.Frozen, "cache.frozen", "serve", "response, `serve|404`, for a live playlist that has not "+
 		"advanced for three target durations. 404 lets players fail over to another source")
 	fs.DurationVar(&o.Timeout, "cache.timeout", 30*time.Second, "timeout for an origin's response header and "+
-		"between reads of its body. For LL-HLS, it must exceed three target durations")
+		"between reads of its body. For LL-HLS, it must exceed three target durations. Unless this flag is set, "+
+		"a header gets 60s if no other origin and no stale copy could answer")
 	fs.DurationVar(&o.Lag, "cache.lag", defaultWriteTimeout, "write timeout: a viewer that takes longer to receive "+
 		"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
 	return func(env proxy.Env) (proxy.Mode, error) {
@@ -91,6 +94,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			return nil, o.Validate()
 		}
 		o.rules = httprule.Of(fs)
+		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "cache.timeout")
 		return New(*o, env)
 	}
 }

@@ -94,6 +94,12 @@ type ModeBuilder func(Env) (Mode, error)
 // A ModeRegistrar declares a mode's flags on fs. Call the ModeBuilder that it returns after fs has been parsed.
 type ModeRegistrar func(fs *flag.FlagSet) ModeBuilder
 
+// IsFlagSet reports whether the operator has set a flag, if only to its default.
+func IsFlagSet(fs *flag.FlagSet, name string) (ok bool) {
+	fs.Visit(func(f *flag.Flag) { ok = ok || f.Name == name })
+	return ok
+}
+
 // DegradedError is an error from Part.Ready that leaves the node ready. The component works, but needs the operator's
 // attention.
 type DegradedError string

@@ -13,6 +13,8 @@ import (
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/forward"
+	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
 
@@ -223,6 +225,10 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 	rr.stream.DropSkipDirective(a.o.name, out.URL)
 	began := time.Now()
 	w.Hard = rr.hardTimeout
+	if forward.HasDefaultTimeout(ctx) {
+		o := a.o
+		w.Extend = func() time.Duration { return rr.extendTimeout(o) }
+	}
 	x, err := rr.router.follow(a.o, rr.req, out, w)
 	if err != nil {
 		return err
@@ -240,6 +246,20 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 	a.manifest = rr.stream.Parse(a.forTracker(), text)
 	a.isOutdated = rr.stream.IsOutdated(a.forTracker())
 	return nil
+}
+
+// extendTimeout returns how much longer to wait for o after the header timeout: not at all if something else could
+// answer. The origin's silence is reported now, in either case.
+func (rr *retryableRequest) extendTimeout(o *origin) time.Duration {
+	isOther := func(usable *origin) bool { return usable != o }
+	canFailOver := isGetOrHead(rr.req) && slices.ContainsFunc(rr.router.table.filterUsable(rr.origins), isOther)
+	extra := forward.LastResortTimeout - rr.hardTimeout
+	if canFailOver || rr.hasBackupFolder || extra <= 0 {
+		return 0
+	}
+	rr.router.recorder.recordFailure(o, httpclient.ErrStalled)
+	outcome.TraceOf(rr.ctx).MarkOverdue()
+	return extra
 }
 
 // manifestTimeout returns how long a read of a manifest from o may block.

@@ -8,10 +8,13 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/forward"
@@ -98,6 +101,31 @@ func TestHungOriginTimesOut(t *testing.T) {
 	f("GET", "/live/index.m3u8?_HLS_msn=7", "", never, 504, 9*time.Second)
 	f("POST", "/a.txt", "much", 8*time.Second, 200, 8*time.Second)
 	f("POST", "/a.txt", "much", never, 504, 9*time.Second)
+}
+
+func TestLastResortWaitsLonger(t *testing.T) {
+	f := func(method string, isDefault bool, late time.Duration, code int, after time.Duration, origins ...string) {
+		t.Helper()
+		synctest.Test(t, func(t *testing.T) {
+			b := balancer(t, append([]string{"-origin.check=0", "-origin=http://a"}, origins...)...)
+			serveSlowly(b, func(string) time.Duration { return late })
+			h := forward.New(forward.Options{
+				Upstream: b, ID: "edge", Timeout: 10 * time.Second, IsDefaultTimeout: isDefault, Log: zap.NewNop(),
+			})
+			w, began := httptest.NewRecorder(), time.Now()
+			h.ServeHTTP(w, httptest.NewRequest(method, "/poll", nil))
+			if elapsed := time.Since(began); w.Code != code || elapsed != after {
+				t.Errorf("%s %v: %d after %v, want %d after %v", method, origins, w.Code, elapsed, code, after)
+			}
+			closeIdle(b)
+		})
+	}
+	const s, never = time.Second, time.Hour
+	f("GET", true, 25*s, 200, 25*s)
+	f("GET", true, never, 504, 60*s)
+	f("GET", false, 25*s, 504, 10*s)
+	f("GET", true, 25*s, 504, 11*s, "-origin=http://b") // the hedge began after 1 s
+	f("POST", true, 25*s, 200, 25*s, "-origin=http://b") // it would not be repeated
 }
 
 // An upload that takes longer than the header timeout continues as long as data keeps coming.

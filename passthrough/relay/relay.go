@@ -58,6 +58,8 @@ type Options struct {
 	Failover failover.Kinds // default live,vod,http
 	// Strict allows failover only to origins whose SDP has the same parameter sets.
 	Strict bool
+
+	isDefaultTimeout bool // see forward.LastResortTimeout
 }
 
 // Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.ModeRegistrar.
@@ -68,7 +70,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			"empty, players must use TCP")
 	fs.DurationVar(&o.Timeout, "passthrough.timeout", 10*time.Second,
 		"timeout for each response from an origin. Uploads and blocking playlist reloads get three times as "+
-			"long")
+			"long. Unless this flag is set, an HTTP request that no other origin could answer gets 60s")
 	fs.DurationVar(&o.Beat, "passthrough.beat", 40*time.Millisecond,
 		"interval at which relayed media is batched for TCP viewers. 0 forwards each packet at once, with less "+
 			"latency but several times the CPU")
@@ -79,6 +81,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			return nil, o.Validate()
 		}
 		o.Failover, o.Strict = failover.FromFlags(fs) // registered by package origin
+		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "passthrough.timeout")
 		return New(*o, env)
 	}
 }
@@ -165,6 +168,7 @@ func New(o Options, env proxy.Env) (*Relay, error) {
 	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{
 		Upstream: env.Upstream, ID: newViaID(), Lag: o.Lag, Timeout: o.Timeout, Log: r.log,
+		IsDefaultTimeout: o.isDefaultTimeout,
 	})
 	if lo, hi, _ := o.ports(); hi > 0 {
 		r.ports = newPortPool(lo, hi)

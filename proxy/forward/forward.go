@@ -49,6 +49,8 @@ type Options struct {
 	Lag time.Duration // default 30s
 	// Timeout is how long to wait for the origin's response header; see WithHeaderTimeout. Zero means no limit.
 	Timeout time.Duration
+	// IsDefaultTimeout says that the operator has not set Timeout; see LastResortTimeout.
+	IsDefaultTimeout bool
 	// Log receives failed requests at debug level, and recovered panics.
 	Log *zap.Logger
 }
@@ -57,14 +59,15 @@ type Options struct {
 type Handler struct {
 	id            string
 	writeTimeout  time.Duration
-	headerTimeout time.Duration
+	headerTimeout headerTimeout
 	log           *zap.Logger
 	proxy         *httputil.ReverseProxy
 }
 
 // New returns a Handler with the given options.
 func New(opts Options) *Handler {
-	h := &Handler{id: opts.ID, writeTimeout: opts.Lag, headerTimeout: opts.Timeout, log: opts.Log}
+	h := &Handler{id: opts.ID, writeTimeout: opts.Lag, log: opts.Log}
+	h.headerTimeout = headerTimeout{opts.Timeout, opts.IsDefaultTimeout}
 	if h.writeTimeout <= 0 {
 		h.writeTimeout = 30 * time.Second
 	}
@@ -139,10 +142,10 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 
 // upstreamContext returns the context of req with the header timeout.
 func (h *Handler) upstreamContext(req *http.Request) context.Context {
-	if h.headerTimeout <= 0 {
+	if h.headerTimeout.limit <= 0 {
 		return req.Context()
 	}
-	return WithHeaderTimeout(req.Context(), h.headerTimeout)
+	return context.WithValue(req.Context(), headerTimeoutKey{}, &h.headerTimeout)
 }
 
 // withServerContext adds an http.Server to the request's context, because ReverseProxy aborts a truncated response only

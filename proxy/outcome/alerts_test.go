@@ -131,6 +131,33 @@ func TestStalledRequestRaisesAnAlert(t *testing.T) {
 	}, false)
 }
 
+// A page that is merely slow raises no alert, and one that would have timed out does.
+func TestOverdueRequestsRaiseAnAlertAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRecorder()
+		var traces []*Trace
+		for client := range 10 {
+			rec := NewRecord(proxytest.NewViewer("http", "/api/poll", 1+client))
+			rec.Trace = new(Trace)
+			r.Begin(&rec)
+			rec.Trace.BeginAttempt("o:80", false)
+			traces = append(traces, rec.Trace)
+		}
+		<-time.After(10 * time.Second)
+		if got := alertsOf(r); got != "" {
+			t.Errorf("before the timeout: %q", got)
+		}
+		for _, trace := range traces {
+			trace.MarkOverdue()
+		}
+		alertsOf(r)
+		<-time.After(settleDelay) // as after a failure
+		if got := alertsOf(r); !strings.Contains(got, "does not deliver in time (o:80)") {
+			t.Errorf("after the timeout: %q", got)
+		}
+	})
+}
+
 func TestWatchedStreamsAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecorder()

@@ -36,8 +36,10 @@ func expectsPromptMedia(v *proxy.Viewer) bool {
 }
 
 // HasStalled reports whether a client that leaves now has given up waiting for an origin.
-func (r *Record) HasStalled() bool {
-	return r.Trace.silence() >= stallDelay && expectsPromptMedia(r.Viewer)
+func (r *Record) HasStalled() bool { return hasStalled(r.Trace, r.Viewer, stallDelay) }
+
+func hasStalled(t *Trace, v *proxy.Viewer, delay time.Duration) bool {
+	return t.silence() >= delay && (expectsPromptMedia(v) || t.awaitsOverdueHeader())
 }
 
 // openRequests are the HTTP requests in progress, other than hits on the fast path.
@@ -66,16 +68,18 @@ func (o *openRequests) remove(t *Trace) {
 	delete(o.viewers, t)
 }
 
-// stalled returns a record for each request that has long been waiting, at most once per stallInterval.
+// stalled returns a record for each request that has long been waiting: once per stallInterval, and as soon as it is
+// overdue.
 func (o *openRequests) stalled() (all []*Record) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if time.Since(o.scanned) < stallInterval {
-		return nil
+	isDue := time.Since(o.scanned) >= stallInterval
+	if isDue {
+		o.scanned = time.Now()
 	}
-	o.scanned = time.Now()
 	for t, v := range o.viewers {
-		if t.silence() >= longStallDelay && expectsPromptMedia(v) {
+		isNew := t != nil && t.isUnreported.Swap(false)
+		if (isDue || isNew) && hasStalled(t, v, longStallDelay) {
 			all = append(all, &Record{Viewer: v, Trace: t, Status: StatusClosed, Reason: proxy.OriginSlow})
 		}
 	}

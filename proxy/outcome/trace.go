@@ -66,6 +66,8 @@ type Trace struct {
 	isResponding  atomic.Bool  // AwaitBody has been called
 	writeBegan    moment.Time  // zero between writes to the client
 	writeTime     atomic.Int64 // of those that have ended, in nanoseconds
+	isOverdue     atomic.Bool  // see MarkOverdue
+	isUnreported  atomic.Bool  // that has not counted toward alerts yet
 
 	mu          sync.Mutex
 	own         upstream
@@ -214,6 +216,24 @@ func (t *Trace) PlayingSince() (since time.Time, isPlaying bool) {
 		return time.Now(), true
 	}
 	return playingSince(v)
+}
+
+// MarkOverdue records that the usual timeout for the response header has passed, and that the request keeps waiting. It
+// counts toward alerts meanwhile, as its failure would have.
+func (t *Trace) MarkOverdue() {
+	if t != nil {
+		t.isOverdue.Store(true)
+		t.isUnreported.Store(true)
+	}
+}
+
+// awaitsOverdueHeader reports whether the request, or the fill that it has joined, is still overdue.
+func (t *Trace) awaitsOverdueHeader() bool {
+	if t == nil || t.isResponding.Load() || t.silence() == 0 {
+		return false
+	}
+	_, leader := t.snapshot()
+	return t.isOverdue.Load() || (leader != nil && leader.isOverdue.Load())
 }
 
 // silence returns for how long the request has been waiting for a response header from upstream, or for its body.

@@ -5,6 +5,7 @@ package originbody
 import (
 	"context"
 	"io"
+	"sync"
 	"time"
 
 	"weir/proxy"
@@ -14,21 +15,48 @@ import (
 // An IdleTimer cancels an origin request if the header, or any read of the body, takes too long. The timer does
 // not run between reads.
 type IdleTimer struct {
-	timer  *time.Timer
 	Limit  time.Duration // 0 disables the timeout for further reads
+	timer  *time.Timer
 	cancel context.CancelCauseFunc
+
+	mu     sync.Mutex
+	extend func() time.Duration // nil once it has been called, or the header has arrived
 }
 
 // WithIdleTimeout returns a context that is canceled when the origin has sent nothing for limit. The caller must stop
 // the IdleTimer.
 func WithIdleTimeout(ctx context.Context, limit time.Duration) (context.Context, *IdleTimer) {
-	ctx, cancel := context.WithCancelCause(ctx)
-	timer := time.AfterFunc(limit, func() { cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second}) })
-	return ctx, &IdleTimer{timer, limit, cancel}
+	s := &IdleTimer{Limit: limit}
+	ctx, s.cancel = context.WithCancelCause(ctx)
+	s.timer = time.AfterFunc(limit, s.expire)
+	return ctx, s
+}
+
+// ExtendHeader has the timer ask extend, when the header is late, for how much longer to wait.
+func (s *IdleTimer) ExtendHeader(extend func() time.Duration) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.extend = extend
+}
+
+func (s *IdleTimer) expire() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	var extra time.Duration
+	if s.extend != nil {
+		extra = s.extend()
+		s.extend = nil
+	}
+	if extra > 0 {
+		s.timer.Reset(extra)
+		return
+	}
+	s.cancel(&proxy.Refusal{Reason: proxy.OriginSlow, RetryAfter: time.Second})
 }
 
 // Stop stops the timer and cancels the context, which the cache's long-lived context would otherwise retain.
 func (s *IdleTimer) Stop() {
+	s.ExtendHeader(nil)
 	s.timer.Stop()
 	s.cancel(nil)
 }
@@ -36,6 +64,7 @@ func (s *IdleTimer) Stop() {
 // Wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
 // of the body r.
 func (s *IdleTimer) Wrap(r io.Reader) io.Reader {
+	s.ExtendHeader(nil)
 	s.timer.Stop()
 	if forward.IsBuffered(r) {
 		return r

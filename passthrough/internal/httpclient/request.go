@@ -29,6 +29,8 @@ type HeaderTimeout struct {
 	OnExpiry func() bool   // if it is set, it decides after Soft whether to abort, with ErrHedged
 
 	Hard time.Duration // time until the request is aborted regardless; 0 disables it
+	// Extend, if it is set, is called once after Hard, and returns for how much longer to wait.
+	Extend func() time.Duration
 	// IsLast means that no other origin is at hand, so a body that pauses is waited for despite Soft.
 	IsLast bool
 }
@@ -66,6 +68,8 @@ type inflightRequest struct {
 	once      sync.Once
 	timedOut  atomic.Bool
 	blameless atomic.Bool // the timeout does not count against the origin
+
+	isExtended atomic.Bool // timeout.Extend has been called
 }
 
 // arm is the request's armFunc.
@@ -80,7 +84,8 @@ func (r *inflightRequest) arm() context.Context {
 		r.softTimer = time.AfterFunc(w.Soft-elapsed, r.onSoftTimeout)
 	}
 	if w.Hard > 0 {
-		r.hardTimer = &pausableHeaderTimer{timeout: w.Hard, timer: time.AfterFunc(w.Hard-elapsed, r.TimeOut)}
+		r.hardTimer = &pausableHeaderTimer{timeout: w.Hard}
+		r.hardTimer.start(w.Hard-elapsed, r.onHardTimeout)
 	}
 	return r.ctx
 }
@@ -102,6 +107,18 @@ func (r *inflightRequest) onSoftTimeout() {
 		r.blameless.Store(true)
 		r.TimeOut()
 	}
+}
+
+func (r *inflightRequest) onHardTimeout() {
+	var extra time.Duration
+	if r.timeout.Extend != nil && !r.isExtended.Swap(true) {
+		extra = r.timeout.Extend()
+	}
+	if extra <= 0 {
+		r.TimeOut()
+		return
+	}
+	r.hardTimer.extend(extra)
 }
 
 // end stops counting the request toward its origin's load. It may be called repeatedly.
@@ -322,10 +339,25 @@ func IsTimeout(err error) bool { return errors.Is(err, ErrStalled) || errors.Is(
 // A pausableHeaderTimer aborts a request whose response headers are overdue. It pauses while an upload waits for the
 // client, and restarts after each chunk of the upload.
 type pausableHeaderTimer struct {
+	mu      sync.Mutex
 	timeout time.Duration
+	timer   *time.Timer // nil once stopped for good
+}
 
-	mu    sync.Mutex
-	timer *time.Timer // nil once stopped for good
+func (t *pausableHeaderTimer) start(left time.Duration, onExpiry func()) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timer = time.AfterFunc(left, onExpiry)
+}
+
+// extend restarts an expired timer.
+func (t *pausableHeaderTimer) extend(extra time.Duration) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.timeout += extra
+	if t.timer != nil {
+		t.timer.Reset(extra)
+	}
 }
 
 func (t *pausableHeaderTimer) stop(over bool) {
