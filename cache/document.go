@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"weir/cache/internal/sharing"
+	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy/outcome"
@@ -83,14 +84,20 @@ func (m *objectMetadata) provesStorable() bool {
 	return hasLifetime || isRevalidated || m.isMedia()
 }
 
-// asksForDocument reports whether a viewer requests something that neither its name nor a manifest shows to be media,
-// and that no rule has the edge share.
+// asksForDocument reports whether a viewer requests a document that no rule has the edge share.
 func (v *viewerRequest) asksForDocument(q *lookupRequest) bool {
-	if sharing.IsMediaName(q.path) || v.isFromPeer() || !v.addr().IsValid() {
+	if !v.c.isDocumentURL(v.key, q.path) || v.isFromPeer() || !v.addr().IsValid() {
 		return false
 	}
-	isKey := media.ClassOfPath(q.path) == media.EncryptionKey
-	return isKey || q.options.ttl == 0 && v.c.live.ManifestOf(v.key.Stream()) == nil
+	return q.options.ttl == 0 || media.ClassOfPath(q.path) == media.EncryptionKey
+}
+
+// isDocumentURL reports whether neither its name nor a manifest shows a file to be media.
+func (c *Cache) isDocumentURL(k keys.Key, path string) bool {
+	if sharing.IsMediaName(path) {
+		return false
+	}
+	return media.ClassOfPath(path) == media.EncryptionKey || c.live.ManifestOf(k.Stream()) == nil
 }
 
 // beginDocument makes further lookups find the viewer's personal copy too.
@@ -107,12 +114,13 @@ func (v *viewerRequest) useDocument(q *lookupRequest, p *lookupPass) step {
 	if o == nil && c.awaitDiskScan(v.req) {
 		return stepLookup
 	}
-	copies := c.store.table.variants(v.key.ID)
+	copies := copiesForScheme(c.store.table.variants(v.key.ID), sharing.IsForHTTPS(v.req.Header))
 	isOwnHit := p.isServable() && m.isPersonal() && !m.mayBeBroadcast()
 	isMedia := func(o *object) bool { return o.meta.Load().isMedia() && o.meta.Load().provesStorable() }
 	if !isOwnHit && slices.ContainsFunc(copies, isMedia) {
 		v.document = notDocument
 		delete(v.req.Header, sharing.ViewerHeader)
+		sharing.SetScheme(v.req.Header, false)
 		return v.lookUp(q, p)
 	}
 	isForViewer := p.isApplicable && v.canUseCopy(m)
@@ -142,7 +150,7 @@ func (v *viewerRequest) canUseCopy(m *objectMetadata) bool {
 
 // chooseDocumentMode decides on the next fill. copies are all objects of the URL.
 func (v *viewerRequest) chooseDocumentMode(copies []*object) documentMode {
-	found, h := v.c.findingFor(v.key.ID), v.req.Header
+	found, h := v.c.findingFor(withScheme(v.key.ID, v.req.Header)), v.req.Header
 	isProof := func(o *object) bool {
 		m := o.meta.Load()
 		isOwn := m.isPersonal() && slices.Equal(m.Asks[sharing.ViewerHeader], h[sharing.ViewerHeader])
@@ -218,16 +226,16 @@ func (t *fillResponse) storeDocument(m *objectMetadata) {
 	}
 	hasRoom := !a.IsPersonalFill() || t.cached != nil || len(t.c.store.table.variants(m.Key)) < maxPersonalCopies
 	// Any client can pose as weir warm, so it too needs a personal fill first.
-	isWarming := a.IsPersonalFill() && a.isBackground && t.c.findingFor(m.Key).result == foundNothing
+	isWarming := a.IsPersonalFill() && a.isBackground && t.c.findingFor(a.findingID()).result == foundNothing
 	switch {
 	case !isStorable:
-		t.recordFinding(m.Key, foundUnstorable)
+		t.recordFinding(a.findingID(), foundUnstorable)
 	case isWarming:
-		t.recordFinding(m.Key, foundStorable)
+		t.recordFinding(a.findingID(), foundStorable)
 		t.finish(outcomeRetry, nil)
 		return
 	case !hasRoom:
-		t.recordFinding(m.Key, foundStorable)
+		t.recordFinding(a.findingID(), foundStorable)
 	}
 	if !m.Verdict.Store && t.bypassIfForEdge() {
 		return
@@ -242,7 +250,7 @@ func (t *fillResponse) storeDocument(m *objectMetadata) {
 func (t *fillResponse) endSharing() {
 	a := t.request
 	if !a.IsForLeader() || a.LacksTokens() { // otherwise the response may concern only the leader
-		t.recordFinding(a.Key.ID, foundRestricted)
+		t.recordFinding(a.findingID(), foundRestricted)
 	}
 	if t.cached != nil && !a.IsForLeader() && !t.cached.meta.Load().isPersonal() {
 		t.cached.Invalidate()

@@ -253,6 +253,11 @@ func (t *fillResponse) setVariant(m *objectMetadata) {
 	m.Vary = t.request.VaryHeaders(slices.DeleteFunc(names, func(name string) bool {
 		return !t.request.Forwards(name) || name == "Accept-Encoding" && t.c.canGzip(m)
 	}), m.Header)
+	isMediaFile := m.isMedia() && m.Status < http.StatusMultipleChoices
+	if sharing.IsForHTTPS(t.request.Header) && !isMediaFile {
+		m.Vary = append(slices.Clip(m.Vary), sharing.SchemeHeader)
+		slices.Sort(m.Vary)
+	}
 	if len(m.Vary) > 0 {
 		m.Asks = http.Header{}
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/netip"
 
@@ -88,6 +89,8 @@ func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.Ra
 	}
 	if r.claim != nil {
 		a.Request = r.claim.WithCredentials().Request()
+		a.Header = maps.Clone(a.Header)
+		sharing.SetScheme(a.Header, m.isForHTTPS())
 	}
 	file := c.originFile(ctx, a)
 	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked()

@@ -59,6 +59,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		if v.isFromPeer() { // the origin judges the peer's viewer, if the request is for one
 			delete(req.Header, "Forwarded")
 			sharing.SetClient(req.Header, sharing.ClientOf(v.req))
+			if sharing.IsForHTTPS(v.req.Header) {
+				sharing.SetScheme(req.Header, true)
+			}
 		}
 		if v.req.Method == http.MethodGet || v.req.Method == http.MethodHead {
 			req.URL.RawQuery = v.c.fullKeyOf(v.req).Query

@@ -106,6 +106,9 @@ func startCacheWith(
 // clientHeader gives a request to a testCache the IPv4 address of a viewer.
 const clientHeader = "Test-Client"
 
+// tlsHeader makes a request to a testCache one that has come over TLS.
+const tlsHeader = "Test-Tls"
+
 // withoutViewer makes requests the edge's own, whose first fill is shared whatever its name.
 func (r *testCache) withoutViewer() *testCache {
 	r.viewer = ""
@@ -143,7 +146,9 @@ func (r *testCache) start(change ...func(*Options)) {
 		v := &proxy.Viewer{Protocol: "http", Path: req.URL.Path}
 		v.Addr, _ = netip.ParseAddrPort(cmp.Or(req.Header.Get(clientHeader), r.viewer) + ":1")
 		v.Peer = req.Header["Weir-Peer"] != nil
+		v.Secure = req.Header[tlsHeader] != nil
 		req.Header.Del(clientHeader)
+		req.Header.Del(tlsHeader)
 		c.ServeHTTP(w, req.WithContext(proxy.WithViewer(req.Context(), v)))
 	})
 	to.DisableKeepAlives = true

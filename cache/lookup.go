@@ -2,6 +2,7 @@ package cache
 
 import (
 	"net/http"
+	"slices"
 	"time"
 
 	"weir/cache/internal/live"
@@ -112,7 +113,7 @@ func (c *Cache) find(
 func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *objectMetadata) {
 	o, m := c.newerVersion(q.key, q.path, nil, now)
 	if o == nil {
-		all := c.store.table.variants(q.key.ID)
+		all := c.copiesForFastPath(c.store.table.variants(q.key.ID), q)
 		if len(all) != 1 {
 			return nil, nil
 		}
@@ -124,10 +125,14 @@ func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *object
 	return o, m
 }
 
-// isCopyFor reports whether the object is the viewer's personal copy, and varies by nothing else.
+// isCopyFor reports whether the object varies only by the scheme, and by the viewer if it is that one's personal copy.
 func (m *objectMetadata) isCopyFor(p *proxy.FastRequest) bool {
-	if len(m.Vary) > 1 || !m.isPersonal() {
+	isOther := func(name string) bool { return name != sharing.SchemeHeader && name != sharing.ViewerHeader }
+	if slices.ContainsFunc(m.Vary, isOther) {
 		return false
+	}
+	if !m.isPersonal() {
+		return true
 	}
 	id := sharing.ViewerID(p.Viewer.Addr.Addr(), p.Query, p.Referer)
 	return string(id[:]) == m.Asks.Get(sharing.ViewerHeader)

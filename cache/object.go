@@ -101,5 +101,8 @@ func (o *object) update(change func(m *objectMetadata)) *objectMetadata {
 // matches reports whether a request with these headers selects this variant.
 func (o *object) matches(req http.Header) bool {
 	m := o.meta.Load()
+	if !m.fitsScheme(sharing.IsForHTTPS(req)) {
+		return false
+	}
 	return len(m.Vary) == 0 || rules.VariantOf(m.Vary, req) == m.Variant
 }

@@ -32,7 +32,7 @@ func rangeOf(req *http.Request) http.Header {
 // linkID identifies the URL of a fill with its credentials.
 func (a *fillRequest) linkID() string {
 	if a.IsDocument {
-		return a.Key.ID
+		return a.findingID()
 	}
 	return a.Key.ID + a.CoalesceKey
 }

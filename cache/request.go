@@ -168,6 +168,7 @@ func (v *viewerRequest) begin(q *lookupRequest, p *lookupPass) step {
 		return stepDone
 	}
 	delete(h, sharing.ViewerHeader)
+	v.markScheme(q)
 	switch q.options.effectOn(v.req) {
 	case noEffect:
 		delete(h, sharing.CheckedHeader)
@@ -568,10 +569,20 @@ func (v *viewerRequest) sendInterim(r interimResponse) {
 }
 
 // fillRequest returns the request for the object that the latest lookup was for.
-func (v *viewerRequest) fillRequest() *fillRequest {
+func (v *viewerRequest) fillRequest() (a *fillRequest) {
 	if v.document != notDocument {
-		return v.documentRequest()
+		a = v.documentRequest()
+	} else {
+		a = v.mediaRequest()
 	}
+	if sharing.IsForHTTPS(v.req.Header) {
+		a.Header = maps.Clone(a.Header) // that of a claim is shared
+		sharing.SetScheme(a.Header, true)
+	}
+	return a
+}
+
+func (v *viewerRequest) mediaRequest() *fillRequest {
 	a := v.c.newFillRequest(v.req)
 	a.Key, a.HasFullKey, a.byteRange = v.key, v.key != v.sharedKey, v.byteRange
 	a.isBackground = v.isWarming()

@@ -104,6 +104,13 @@ func usedRawPath(req *http.Request, res *http.Response) bool {
 	return requested == req.URL.RawPath
 }
 
+// confirmsScheme reports whether a peer's response is for the scheme of req. An older edge ignores the scheme.
+func confirmsScheme(req *http.Request, res *http.Response) bool {
+	confirmed := res.Header.Get(optional.SchemeHeader)
+	delete(res.Header, optional.SchemeHeader)
+	return proxy.SharedKey(req.Context()) == "" || confirmed == req.Header.Get("X-Forwarded-Proto")
+}
+
 // roundTripPeer sends req to a peer, and waits at most timeout for the response header.
 func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Duration) (*http.Response, error) {
 	ctx, target, err := u.c.httpTarget(req.Context(), n)
@@ -150,6 +157,11 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		cancel(nil)
 		return nil, &peerError{n.Name, err}
 	}
+	if !confirmsScheme(req, res) {
+		res.Body.Close() // the response is discarded
+		cancel(nil)
+		return nil, &peerError{n.Name, errSchemeIgnored}
+	}
 	res.Request = req
 	trace.SetSupplier(n.Name, true)
 	search.AttemptsOf(ctx).Charge(res.Header)
@@ -164,8 +176,9 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 }
 
 var (
-	errPeerTimeout  = errors.New("timeout awaiting the response header")
-	errPeerCanceled = errors.New("empty response to a request that the edge has canceled")
+	errSchemeIgnored = errors.New("the edge has not confirmed the viewer's scheme")
+	errPeerTimeout   = errors.New("timeout awaiting the response header")
+	errPeerCanceled  = errors.New("empty response to a request that the edge has canceled")
 )
 
 // A peerResponseBody is the body of a response from another edge. If that edge fails, the rest of the body is fetched

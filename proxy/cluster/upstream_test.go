@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 )
 
@@ -190,6 +191,26 @@ func TestRequestGoesToOwner(t *testing.T) {
 		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), method, "/a", nil)
 		if res, err := r.RoundTrip(req); err != nil || res.ContentLength != 6 {
 			t.Errorf("%s did not go to the origin: %v", method, err)
+		}
+	}
+}
+
+func TestFillForHTTPSBypassesAPeerThatIgnoresTheScheme(t *testing.T) {
+	t.Parallel()
+	for confirmed, want := range map[string]string{"": "origin", "https": "far"} {
+		r := newPeerFixture(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set(optional.SchemeHeader, confirmed)
+			fmt.Fprint(w, "far")
+		})
+		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
+		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
+		req.Header.Set("X-Forwarded-Proto", "https")
+		res, err := r.RoundTrip(req)
+		proxytest.Must(t, err)
+		body, _ := io.ReadAll(res.Body)
+		res.Body.Close()
+		if string(body) != want || res.Header[optional.SchemeHeader] != nil {
+			t.Errorf("confirmed %q: %q with %v, want %q", confirmed, body, res.Header, want)
 		}
 	}
 }

@@ -69,6 +69,9 @@ type Placer interface {
 // edge never passes it on to a viewer.
 const PlacementHeader = "Weir-Origin"
 
+// SchemeHeader is "https" in an edge's response to a peer, if it has heeded the X-Forwarded-Proto of the request.
+const SchemeHeader = "Weir-Scheme"
+
 // A ConnPrioritizer is admission control that puts the connections of playing viewers, encoders and health checks before
 // those of newcomers.
 type ConnPrioritizer interface {

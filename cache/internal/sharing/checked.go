@@ -54,6 +54,9 @@ func (r *Request) IsChecked() bool { return r.declared != nil }
 // CanJoin reports whether r may wait for the response to the fill of another viewer. A viewer with a verdict does not
 // wait for a new one, whose refusal may take seconds.
 func (r *Request) CanJoin(fill *Request) bool {
+	if IsForHTTPS(r.Header) != IsForHTTPS(fill.Header) {
+		return false
+	}
 	if r.IsChecked() && fill.IsChecked() {
 		return r.Standing != AcceptedViewer || fill.Standing != NewViewer
 	}

@@ -123,7 +123,7 @@ func (r *Request) Restore(vary []string, values http.Header) {
 		if v, ok := values[name]; ok {
 			r.Header[name] = v
 		}
-		if !r.Forwards(name) || IsCredentialHeader(name) {
+		if (!r.Forwards(name) && name != SchemeHeader) || IsCredentialHeader(name) {
 			r.extra = append(r.extra, name)
 		}
 	}
