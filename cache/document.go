@@ -37,6 +37,7 @@ type finding struct {
 	result findingResult
 	client netip.Addr // the fill's leader
 	at     time.Time
+	status int // of the fill's response; 0 once the leader of a restricted one has repeated its request
 }
 
 type findingResult uint8
@@ -58,8 +59,25 @@ func (c *Cache) findingFor(id string) finding {
 // recordFinding records the result for the key id, unless that is known to be restricted.
 func (t *fillResponse) recordFinding(id string, result findingResult) {
 	if t.c.findingFor(id).result != foundRestricted {
-		t.c.hints.findings.Add(id, finding{result, t.request.Client, t.responseTime})
+		t.c.hints.findings.Add(id, finding{result, t.request.Client, t.responseTime, t.res.StatusCode})
 	}
+}
+
+// reviewRestriction lifts the restriction by a shared 404 or 410 if its leader's personal fill gets the same status.
+// The file is then missing for all, and not withheld from the edge.
+func (t *fillResponse) reviewRestriction() {
+	id := t.request.findingID()
+	found := t.c.findingFor(id)
+	isMissing := found.status == http.StatusNotFound || found.status == http.StatusGone
+	if found.result != foundRestricted || !isMissing || found.client != t.request.Client {
+		return
+	}
+	if found.status == t.res.StatusCode {
+		t.c.hints.findings.Remove(id)
+		return
+	}
+	found.status = 0
+	t.c.hints.findings.Add(id, found)
 }
 
 // isPersonal reports whether a personal fill has fetched the object.

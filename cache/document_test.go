@@ -158,7 +158,8 @@ func TestCostOfACrowd(t *testing.T) {
 }
 
 func TestDocumentThatOnlySomeAddressesGet(t *testing.T) {
-	for _, refusal := range []int{302, 403, 404} {
+	// After an outsider's 404, the next insider's shared fill shows that the file is not missing for all.
+	for refusal, sharedFills := range map[int]int{302: 1, 403: 1, 404: 2} {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				status := refusal
@@ -171,7 +172,32 @@ func TestDocumentThatOnlySomeAddressesGet(t *testing.T) {
 				r.expect(r.getAs(10+i, "/list.json"), 200, viewerAddr(10+i)+"||", "")
 				r.expect(r.getAs(20+i, "/list.json"), refusal, viewerAddr(20+i)+"||", "")
 			}
-			r.expectOriginRequests("", 10+1)
+			r.expectOriginRequests("", 10+sharedFills)
+		})
+	}
+}
+
+func TestDocumentIsSharedAgainAfterItWasMissing(t *testing.T) {
+	for status, want := range map[int32]int{404: 2, 410: 2, 403: 20} {
+		inBubble(t, func(t bubble) {
+			var current atomic.Int32
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				echoViewer(int(current.Load()), "Cache-Control", "public, max-age=5")(w, req)
+			})
+			poll := func(status int32) (requests int) {
+				pass(6 * time.Second)
+				current.Store(status)
+				before := len(r.origin.requests(""))
+				for viewer := range 20 {
+					r.expect(r.getAs(1+viewer, "/status.json"), int(status), "*", "")
+				}
+				return len(r.origin.requests("")) - before
+			}
+			poll(http.StatusOK)
+			poll(status)
+			if got := poll(http.StatusOK); got != want {
+				t.Errorf("after %d: %d origin requests, want %d", status, got, want)
+			}
 		})
 	}
 }

@@ -42,6 +42,9 @@ type fillResponse struct {
 // handle dispatches on the status code, and finishes the fill.
 func (t *fillResponse) handle() {
 	t.c.streams.NoteResponse(t.request.Path, t.res)
+	if t.request.IsPersonalFill() {
+		t.reviewRestriction()
+	}
 	code := t.res.StatusCode
 	switch {
 	case code == http.StatusNotModified && t.stale != nil:
