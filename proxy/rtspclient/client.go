@@ -2,9 +2,9 @@
 // and origins, and the demo, the load generator and tests use it as a viewer. It parses responses as leniently as
 // players do, sets up every track, and measures startup time and packet loss. It does not allocate per packet.
 //
-// It supports RTSP/1.0 and RTSPS, with up to 3 redirects. RTP is interleaved, with SRTP if an RTSPS server requires it,
-// or unicast UDP without TLS. UDP packets are not reordered. HTTP tunnels, multicast and back channels are not
-// supported.
+// It supports RTSP/1.0 and RTSPS, with up to 3 redirects. RTP is interleaved, or unicast UDP without TLS. It is SRTP if
+// an RTSPS server requires MIKEY, or if a server uses the key that it offers in a=crypto. UDP packets are not
+// reordered. HTTP tunnels, multicast and back channels are not supported.
 //
 // A Client over TCP uses two goroutines besides that of Run, and a 32 KiB buffer. UDP adds two goroutines per track,
 // with buffers of 64 and 4 KiB. The client sends no OPTIONS before DESCRIBE, which saves a round trip.

@@ -311,7 +311,8 @@ func (c *Client) trySetup(ctx context.Context, t *track) error {
 func (c *Client) setup(ctx context.Context, t *track) error {
 	profile := "RTP/AVP"
 	var more wire.Header
-	if c.conn.secure && t.media.Encrypted() {
+	usesMIKEY := c.conn.secure && t.media.Encrypted()
+	if usesMIKEY {
 		profile = "RTP/SAVP"
 		var err error
 		if t.cipher, err = newCipher(c.ssrc); err != nil {
@@ -334,11 +335,14 @@ func (c *Client) setup(ctx context.Context, t *track) error {
 	if s := res.Header.Get("Session"); s != "" || c.session.id == "" {
 		c.session.id, c.session.timeout = parseSession(s)
 	}
-	if t.cipher != nil {
-		if err := t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"),
-			c.sdp.Attribute("key-mgmt")); err != nil {
-			return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
-		}
+	if usesMIKEY {
+		err = t.cipher.accept(res.Header.Get("KeyMgmt"), t.media.Attribute("key-mgmt"), c.sdp.Attribute("key-mgmt"))
+	}
+	if !usesMIKEY || err != nil {
+		t.cipher = offeredCipher(t, c.ssrc)
+	}
+	if err != nil && t.cipher == nil {
+		return fmt.Errorf("SETUP: %w: %w", ErrBadResponse, err)
 	}
 	return c.applyTransport(t, res.Header.Get("Transport"))
 }

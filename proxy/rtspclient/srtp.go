@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/bluenviron/gortsplib/v4/pkg/mikey"
@@ -23,15 +24,20 @@ const (
 	saltLen = 14
 )
 
-// An srtpCipher holds the SRTP keys of a track (RFC 3711), which client and server exchange by MIKEY over RTSPS (RFC
-// 3830, RFC 7826 §C.1.4.1). Decryption and encryption share no state, and may run concurrently.
+// An srtpCipher holds the SRTP keys of a track (RFC 3711). Client and server exchange them by MIKEY over RTSPS (RFC
+// 3830, RFC 7826 §C.1.4.1), or the server offers one in a=crypto (RFC 4568). decryptRTP, decryptRTCP and encryptRTCP
+// may run concurrently, each on one goroutine.
 type srtpCipher struct {
-	ssrc    uint32
-	key     []byte
-	in, out *srtp.Context
-	header  pion.Header // reused for each RTP packet
-	rtpBuf  []byte
-	rtcpBuf []byte // reused for each RTCP packet
+	// allowsPlain is set from the offer of a=crypto until a packet authenticates. Some cameras offer a key, and then
+	// send plain media.
+	allowsPlain atomic.Bool
+
+	ssrc            uint32
+	key             []byte
+	in, inRTCP, out *srtp.Context
+	header          pion.Header // reused for each RTP packet
+	rtpBuf          []byte
+	rtcpBuf         []byte // reused for each RTCP packet
 }
 
 func newCipher(ssrc uint32) (*srtpCipher, error) {
@@ -44,6 +50,39 @@ func newCipher(ssrc uint32) (*srtpCipher, error) {
 
 func newSRTPContext(key []byte) (*srtp.Context, error) {
 	return srtp.CreateContext(key[:keyLen], key[keyLen:], srtp.ProtectionProfileAes128CmHmacSha1_80)
+}
+
+// cryptoSuites are the supported suites of a=crypto (RFC 4568 §6.2).
+var cryptoSuites = map[string]srtp.ProtectionProfile{
+	"AES_CM_128_HMAC_SHA1_80": srtp.ProtectionProfileAes128CmHmacSha1_80,
+	"AES_CM_128_HMAC_SHA1_32": srtp.ProtectionProfileAes128CmHmacSha1_32,
+}
+
+// offeredCipher returns the cipher for a track's a=crypto attribute, such as "1 AES_CM_128_HMAC_SHA1_80
+// inline:KEY|2^31". It returns nil if the track has no usable one. ssrc is the client's.
+func offeredCipher(t *track, ssrc uint32) *srtpCipher {
+	fields := strings.Fields(t.media.Attribute("crypto"))
+	if len(fields) < 3 {
+		return nil
+	}
+	profile, isSupported := cryptoSuites[fields[1]]
+	encoded, _, _ := strings.Cut(strings.TrimPrefix(fields[2], "inline:"), "|")
+	key, err := base64.StdEncoding.DecodeString(encoded)
+	if !isSupported || err != nil || len(key) != keyLen+saltLen {
+		return nil
+	}
+	c := &srtpCipher{}
+	for _, context := range []**srtp.Context{&c.in, &c.inRTCP, &c.out} {
+		*context, err = srtp.CreateContext(key[:keyLen], key[keyLen:], profile)
+		if err != nil {
+			return nil
+		}
+	}
+	// Tracks may have the same key, and their reports have the same SSRC. Each of the at most 32 tracks therefore gets
+	// its own range of the 31-bit SRTCP index, so that no keystream is used twice (RFC 3711 §9.1).
+	c.out.SetIndex(ssrc, uint32(t.index)<<26)
+	c.allowsPlain.Store(true)
+	return c
 }
 
 // srtpPolicy selects AES-CM with 128-bit keys and HMAC-SHA1 with 80-bit tags, for both RTP and RTCP (RFC 3830 §6.10.1).
@@ -116,6 +155,7 @@ func (c *srtpCipher) useKey(m *mikey.Message) (err error) {
 		if c.in, err = newSRTPContext(k.SubPayloads[0].KeyData); err != nil {
 			return err
 		}
+		c.inRTCP = c.in // MIKEY needs TLS, where one goroutine reads both
 		for _, e := range m.Header.CSIDMapInfo {
 			c.in.SetROC(e.SSRC, e.ROC)
 		}
@@ -124,29 +164,51 @@ func (c *srtpCipher) useKey(m *mikey.Message) (err error) {
 	return errors.New("unsupported SRTP key type")
 }
 
-// decryptRTP returns the decrypted packet, or nil on failure. The result is valid until the next call.
+// decryptRTP returns the decrypted packet, which is valid until the next call. If pkt does not authenticate, it returns
+// pkt itself while plain media is allowed, and otherwise nil.
 func (c *srtpCipher) decryptRTP(pkt []byte) []byte {
-	if _, err := c.header.Unmarshal(pkt); err != nil {
-		return nil
+	plain, err := c.in.DecryptRTP(c.rtpBuf[:0], pkt, &c.header)
+	switch {
+	case err == nil:
+		c.rtpBuf = plain
+		c.allowsPlain.Store(false)
+		return plain
+	case c.allowsPlain.Load():
+		return pkt
 	}
-	var err error
-	if c.rtpBuf, err = c.in.DecryptRTP(c.rtpBuf[:0], pkt, &c.header); err != nil {
-		return nil
-	}
-	return c.rtpBuf
+	return nil
 }
 
 // decryptRTCP is like decryptRTP, for RTCP.
 func (c *srtpCipher) decryptRTCP(pkt []byte) []byte {
-	var err error
-	if c.rtcpBuf, err = c.in.DecryptRTCP(c.rtcpBuf[:0], pkt, nil); err != nil {
-		return nil
+	plain, err := c.inRTCP.DecryptRTCP(c.rtcpBuf[:0], pkt, nil)
+	switch {
+	case err == nil:
+		c.rtcpBuf = plain
+		c.allowsPlain.Store(false)
+		return plain
+	case c.allowsPlain.Load() && !hasTrailer(pkt):
+		return pkt
 	}
-	return c.rtcpBuf
+	return nil
 }
 
-// encryptRTCP encrypts the RTCP packet that follows the first headerLen bytes of b, and keeps those bytes.
+// hasTrailer reports whether more bytes follow a compound RTCP packet, as in SRTCP. With the 32-bit suite, ffmpeg also
+// shortens the tag of SRTCP, against RFC 4568 §6.2.2, and its first report precedes the media.
+func hasTrailer(pkt []byte) bool {
+	rest := len(pkt)
+	for p := range rtp.RTCPPackets(pkt) {
+		rest -= len(p)
+	}
+	return rest > 0
+}
+
+// encryptRTCP encrypts the RTCP packet that follows the first headerLen bytes of b, and keeps those bytes. While plain
+// media is allowed, it returns b unchanged.
 func (c *srtpCipher) encryptRTCP(b []byte, headerLen int) ([]byte, error) {
+	if c.allowsPlain.Load() {
+		return b, nil
+	}
 	sealed, err := c.out.EncryptRTCP(nil, b[headerLen:], nil)
 	return append(b[:headerLen], sealed...), err
 }
