@@ -83,6 +83,8 @@ type Options struct {
 	Ignore string // default: the value of -cache.ignore-query
 	// startTimeout is pull.Config.StartTimeout. It is zero if the operator has chosen Timeout.
 	startTimeout time.Duration
+	// burstTimeout is pull.Config.BurstTimeout. It is zero if the operator has chosen Timeout.
+	burstTimeout time.Duration
 	// earlyTimeout is how long an RTMP or FLV viewer waits for a stream to start at an RTMP origin.
 	earlyTimeout time.Duration
 	// lacksRelay reports that no later mode relays RTSP sessions.
@@ -149,6 +151,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		}
 		if !isSet(fs, "splitter.timeout") {
 			o.startTimeout = 2 * o.Timeout
+			o.burstTimeout = 3 * o.Timeout
 		}
 		if f := fs.Lookup("rtsp"); f != nil && f.Value.String() == "" && !isSet(fs, "splitter.udp") {
 			o.UDP = "" // RTSPS, HTTP tunnels and other edges carry the media in their connections
@@ -184,7 +187,8 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 			"it from a backup. 0 stays with the backup while it works")
 	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
 		"how long an origin may take to respond, or send no media, before the edge reconnects. Unless this is set, "+
-			"the last RTSP origin to be tried gets twice as long to start")
+			"the last RTSP origin to be tried gets twice as long to start, and a continuous HTTP source without an "+
+			"alternative may be silent for 15s")
 	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
 		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
 			"3s")

@@ -73,6 +73,7 @@ func TestFlags(t *testing.T) {
 	want := Options{
 		earlyTimeout: time.Minute,
 		startTimeout: 10 * time.Second,
+		burstTimeout: 15 * time.Second,
 		Wait:         30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
 		Start: "instant", Past: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,

@@ -163,7 +163,8 @@ func (s *Splitter) newPuller() *pull.Puller {
 	return pull.New(pull.Config{
 		Open: open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
 		StartTimeout: o.startTimeout, FailbackDelay: o.Failback, Strict: o.Strict, HasAccessRules: s.hasAccessRules,
-		OriginOf: func(k live.StreamKey) func(string) bool { return s.env.Publishers.OriginOf(k) },
+		OriginOf:     func(k live.StreamKey) func(string) bool { return s.env.Publishers.OriginOf(k) },
+		BurstTimeout: o.burstTimeout,
 	})
 }
 

@@ -35,6 +35,7 @@ type SourceHTTPClient struct {
 	Expected      live.ExpectedTracks  // as in live.OpenSourceOptions
 	Feed          *live.Feed           // likewise
 	FailbackDelay time.Duration        // likewise
+	OnMayBurst    func()               // likewise
 	History       *live.SegmentHistory // likewise, but never nil
 	HTTP          http.Client
 	tlsSessions   tls.ClientSessionCache // of other servers than that of Link

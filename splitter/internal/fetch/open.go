@@ -78,9 +78,13 @@ func open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat, get 
 	}
 	res.Head, err = sniff(res.Response, res.Reader)
 	for _, f := range formats {
-		if f.Matches(res) {
-			return f.Open(ctx, res)
+		if !f.Matches(res) {
+			continue
 		}
+		if f.IsContinuous && c.OnMayBurst != nil {
+			c.OnMayBurst()
+		}
+		return f.Open(ctx, res)
 	}
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, PreferTimeout(ctx, err)

@@ -60,6 +60,7 @@ type Feed struct {
 	substituted atomic.Bool                   // see SetSubstituted
 	direct      atomic.Bool                   // see IsDirect
 	isOver      atomic.Bool                   // see SetOver
+	hasBursts   atomic.Bool                   // see AllowBursts
 	isMerging   atomic.Bool                   // see BeginMerge
 	lost        atomic.Uint64                 // packets lost upstream
 	collected   ingestCounters                // what Counters includes so far; guarded by streamMetricsCollector.mu
@@ -233,11 +234,31 @@ func (f *Feed) SetOver(isOver bool) { f.isOver.Store(isOver) }
 // IsOver returns what SetOver has recorded. Viewers still wait for another encoder, but that is no outage.
 func (f *Feed) IsOver() bool { return f.isOver.Load() }
 
+// BurstGap is the shortest silence of a source that counts as the pause between two bursts.
+const BurstGap = 4 * time.Second
+
+// AllowBursts records whether the feed waits out the pauses of a source that sends in bursts.
+func (f *Feed) AllowBursts(isAllowed bool) { f.hasBursts.Store(isAllowed) }
+
+// AllowsBursts returns what AllowBursts has recorded.
+func (f *Feed) AllowsBursts() bool { return f.hasBursts.Load() }
+
+// forgetLag restarts the measurements of lag, to which a late burst would look like a slow link.
+func (f *Feed) forgetLag() {
+	f.uplink.Reconnect(f.Origin().UsesUplink)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.meter = stream.Meter{}
+}
+
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
 // provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because
 // it also drives the DiagnosticOutput.
 func (f *Feed) ObserveMedia(last, video time.Time) {
-	f.lastMedia.Store(last)
+	previous := f.lastMedia.Swap(last)
+	if f.AllowsBursts() && last.Sub(previous) > BurstGap {
+		f.forgetLag()
+	}
 	f.lastVideo.Store(video)
 	if f.IsOpen() {
 		f.advanceTraffic()

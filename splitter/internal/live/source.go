@@ -116,6 +116,12 @@ type SegmentedSource interface {
 	LastProgress() time.Time
 }
 
+// A ProbingSource is a Source that sends requests to a peer edge in the pauses between bursts.
+type ProbingSource interface {
+	// LastResponse returns when the peer last responded to one. Zero means never.
+	LastResponse() time.Time
+}
+
 // An InProcessSourceOpener is the Conn of a link to a stream that is produced in this process, such as a linear
 // channel.
 type InProcessSourceOpener interface {
@@ -159,6 +165,9 @@ type OpenSourceOptions struct {
 	IsCheck bool
 	// OnVerdict, unless it is nil, is called during the opening if the server says how long its acceptance stands.
 	OnVerdict func(ttl time.Duration)
+	// OnMayBurst, unless it is nil, is called during the opening if the source is one continuous HTTP response, or a
+	// peer edge whose feed allows bursts.
+	OnMayBurst func()
 	// History is that of the link's URL. It may be nil.
 	History *SegmentHistory
 }

@@ -59,6 +59,7 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 		client := fetch.NewSourceHTTPClient(l, o.Log)
 		client.Expected, client.Feed = o.Expected, o.Feed
 		client.FailbackDelay, client.History = o.FailbackDelay, cmp.Or(o.History, client.History)
+		client.OnMayBurst = o.OnMayBurst
 		if o.Feed != nil && o.Feed.IsResponse() {
 			return fetch.OpenResponse(ctx, client, formats, o)
 		}

@@ -43,6 +43,7 @@ type upstreamSession struct {
 	tracksTimeout  time.Duration // likewise
 	draining       chan struct{} // likewise
 	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
+	mayBurst       bool          // see live.OpenSourceOptions.OnMayBurst
 	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
 	tried          []string      // this origin, and those that were found unsuitable before it
 	hasAlternative func() bool   // reports whether another origin could serve the feed
@@ -102,6 +103,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
 		Credential: s.credential, TracksTimeout: s.tracksTimeout, Draining: s.draining,
+		OnMayBurst: func() { s.mayBurst = true },
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -132,7 +132,9 @@ func TestPeerIsRefusedWithinPeerTimeout(t *testing.T) {
 }
 
 // defaultTimeouts are those of an edge without -splitter.timeout.
-var defaultTimeouts = testOptions{Timeout: 5 * time.Second, StartTimeout: 10 * time.Second}
+var defaultTimeouts = testOptions{
+	Timeout: 5 * time.Second, StartTimeout: 10 * time.Second, BurstTimeout: 15 * time.Second,
+}
 
 // timeToMedia returns how long after began a feed gets its next packet, in whole seconds, or -1 if it gets none.
 func timeToMedia(t *testing.T, f *openedFeed, began time.Time) int {

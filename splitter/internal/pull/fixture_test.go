@@ -29,12 +29,13 @@ const (
 var parseSDP = proxytest.ParseSDP
 
 // testOptions are the settings that tests vary. Zero fields get defaults.
-type testOptions struct{ Linger, Wait, Timeout, StartTimeout time.Duration }
+type testOptions struct{ Linger, Wait, Timeout, StartTimeout, BurstTimeout time.Duration }
 
 func newTestPuller(o testOptions) *Puller {
 	return New(Config{
 		Open: protocol.Open, Transport: live.TransportTCP, ReconnectTimeout: cmp.Or(o.Wait, 30*time.Second),
 		Timeout: cmp.Or(o.Timeout, time.Second), FailbackDelay: failbackDelay, StartTimeout: o.StartTimeout,
+		BurstTimeout: o.BurstTimeout,
 	})
 }
 
@@ -56,12 +57,13 @@ type openedFeed struct {
 	*live.Feed
 	err error
 	cfg Config
+	reg *live.Registry
 	sup *reconnectSupervisor // set only by newUpFeed
 }
 
 func (n node) open(t *testing.T, path string) *openedFeed {
 	f, err := n.Open(t.Context(), live.StreamKey{Path: path})
-	return &openedFeed{Feed: f, err: err, cfg: n.cfg}
+	return &openedFeed{Feed: f, err: err, cfg: n.cfg, reg: n.Registry}
 }
 
 // addViewer subscribes a viewer.

@@ -30,6 +30,7 @@ type Config struct {
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
 	StartTimeout     time.Duration // replaces a shorter Timeout until the last RTSP candidate has sent media
+	BurstTimeout     time.Duration // replaces a shorter Timeout for the silence of a source that may send in bursts
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
 	FailbackDelay    time.Duration // see live.IsStable
 	Strict           bool          // a replacement source must have the same parameter sets, too
@@ -224,6 +225,7 @@ func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.changedTracks.Remove(p.feed.StreamKey)
 	origin, _ := conn.backup()
 	p.feed.NoteAccepted(conn.acceptedUntil)
+	p.feed.AllowBursts(conn.allowsBursts())
 	p.feed.MarkUp(live.Origin{
 		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
 		UsesUplink: usesUplink(conn.link),

@@ -156,12 +156,16 @@ func (s *upstreamSession) observeTracks() {
 		s.isLive = true
 		s.sup.feed.Progress.Delivering(s.link.Origin)
 	}
+	s.sup.feed.AllowBursts(s.allowsBursts())
 	s.sup.feed.ObserveMedia(last, video)
 }
 
 // checkSilence returns an error if the source has timed out or stalled. The time for its first media begins when its
 // transport has passed something on.
 func (s *upstreamSession) checkSilence(now time.Time) error {
+	if s.isAwaitingBurst(now) {
+		return nil
+	}
 	if !live.IsBuffering(s.source) {
 		s.hasBuffered = true
 		return cmp.Or(s.checkTimeout(s.watchedSince, now), s.checkStall(s.watchedSince, now))
@@ -170,6 +174,25 @@ func (s *upstreamSession) checkSilence(now time.Time) error {
 		s.watchedSince = now
 	}
 	return nil
+}
+
+// allowsBursts reports whether the source may be silent for Config.BurstTimeout. An IPTV relay that repackages HLS
+// sends each segment at once, and would repeat the last ones on a new connection. A peer edge has made this decision
+// for its own source.
+func (s *upstreamSession) allowsBursts() bool {
+	return s.mayBurst && (s.isPeer() || !s.hasAlternative())
+}
+
+// isAwaitingBurst reports whether the source's silence, if any, may be the pause between two bursts. A peer edge must
+// keep responding meanwhile, so that a dead one gets no more time than usual.
+func (s *upstreamSession) isAwaitingBurst(now time.Time) bool {
+	last, _ := s.lastDelivery()
+	silence := min(now.Sub(last), now.Sub(s.watchedSince))
+	if !s.allowsBursts() || silence > max(s.sup.cfg.BurstTimeout, s.sup.cfg.Timeout) {
+		return false
+	}
+	peer, ok := s.source.(live.ProbingSource)
+	return !ok || now.Sub(peer.LastResponse()) <= minPeerStall
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered

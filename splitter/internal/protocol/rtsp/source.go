@@ -15,6 +15,7 @@ import (
 	"github.com/pion/rtcp"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/proxy/rtp"
 	"weir/proxy/rtspclient"
 	"weir/proxy/sdp"
@@ -37,6 +38,8 @@ const (
 	loopPhrase = "Loop Detected"
 	// relayHeader, in a response to DESCRIBE, says that the edge has the stream from another edge.
 	relayHeader = "Weir-Relay"
+	// burstsHeader, in a response to DESCRIBE, says that the edge waits out long pauses of its source.
+	burstsHeader = "Weir-Bursts"
 	// peerAgent is the User-Agent of an edge that takes a flow's hidden tracks. Older ones would offer them to viewers.
 	peerAgent = "Weir (all tracks)"
 )
@@ -57,6 +60,8 @@ type pullSource struct {
 	sink   atomic.Pointer[live.Sink]
 	isOver atomic.Bool // a peer has sent publish.ByeReason
 
+	lastResponse moment.Time // to a request of probe
+
 	stopped  context.Context // done when Run must return; the cause is its error
 	stop     context.CancelCauseFunc
 	teardown sync.Once
@@ -65,6 +70,7 @@ type pullSource struct {
 var (
 	_ live.HandshakeSource  = (*pullSource)(nil)
 	_ live.HijackableSource = (*pullSource)(nil)
+	_ live.ProbingSource    = (*pullSource)(nil)
 )
 
 // Open implements live.OpenSourceFunc. It sends DESCRIBE.
@@ -102,6 +108,9 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	if ttl, err := time.ParseDuration(s.client.Header().Get(live.VerdictHeader)); err == nil && o.OnVerdict != nil {
 		o.OnVerdict(ttl)
 	}
+	if s.mayBurst() && o.OnMayBurst != nil {
+		o.OnMayBurst()
+	}
 	for i, m := range s.Description().Media {
 		if !m.BackChannel {
 			s.tracks = append(s.tracks, i)
@@ -111,6 +120,8 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 }
 
 func (s *pullSource) isPeer() bool { return s.link.Mark != "" }
+
+func (s *pullSource) mayBurst() bool { return s.isPeer() && s.client.Header().Get(burstsHeader) != "" }
 
 // isConfirmed reports whether a peer has described the stream with the given query.
 func (s *pullSource) isConfirmed(query string) bool {
@@ -197,11 +208,17 @@ func (s *pullSource) Play(ctx context.Context, to live.Sink) error {
 func (s *pullSource) Run(ctx context.Context, _ live.Sink) error {
 	defer context.AfterFunc(ctx, func() { s.stop(ctx.Err()) })()
 	defer context.AfterFunc(s.stopped, s.Close)()
+	var wg sync.WaitGroup
+	ended := make(chan struct{})
+	defer wg.Wait()
+	defer close(ended)
+	if s.mayBurst() {
+		wg.Go(func() {
+			defer proxy.Recover(s.opt.Log, proxy.ScopeSource, s.stop)
+			s.probe(ctx, ended)
+		})
+	}
 	if s.burst != nil {
-		var wg sync.WaitGroup
-		ended := make(chan struct{})
-		defer wg.Wait()
-		defer close(ended)
 		wg.Go(func() {
 			defer proxy.Recover(s.opt.Log, proxy.ScopeSource, s.stop)
 			s.burst.run(ended)
@@ -213,6 +230,31 @@ func (s *pullSource) Run(ctx context.Context, _ live.Sink) error {
 	}
 	return cmp.Or(context.Cause(s.stopped), classify(err), io.EOF)
 }
+
+// probeInterval is how often a silent peer is asked whether it is alive.
+const probeInterval = 500 * time.Millisecond
+
+// probe sends OPTIONS after each probeInterval without media. It returns when ended is closed.
+func (s *pullSource) probe(ctx context.Context, ended <-chan struct{}) {
+	for {
+		before := s.client.Stats().Packets
+		select {
+		case <-ended:
+			return
+		case <-time.After(probeInterval):
+		}
+		if s.client.Stats().Packets != before {
+			continue
+		}
+		res, err := s.client.Request(ctx, "OPTIONS", "", nil, nil)
+		if err == nil && res.Code == 200 {
+			s.lastResponse.Store(time.Now())
+		}
+	}
+}
+
+// LastResponse implements live.ProbingSource.
+func (s *pullSource) LastResponse() time.Time { return s.lastResponse.Load() }
 
 // Close implements live.Source.
 func (s *pullSource) Close() {

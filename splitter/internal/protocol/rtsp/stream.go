@@ -173,6 +173,9 @@ func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header)
 	if v.Peer && f.Peer() != "" {
 		header.Add(relayHeader, "1")
 	}
+	if v.Peer && f.AllowsBursts() {
+		header.Add(burstsHeader, "1")
+	}
 	if v.Peer && v.UserAgent == peerAgent {
 		return f.peerSession(v).ForViewers(), header
 	}
