@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"slices"
 	"time"
 
 	"weir/proxy/sdp"
@@ -21,7 +22,15 @@ type TSSource struct {
 	Release   func() // called by Close
 	// OnSyncLoss is called when Run discards bytes between TS packets. It may be nil.
 	OnSyncLoss func()
+	// PacesBursts makes Run deliver in real time once Reader has paused for live.BurstGap. Viewers would otherwise fall
+	// megabytes behind at each burst and skip, and HLS players would run dry between bursts.
+	PacesBursts bool
+	// Pacer, unless it is nil, paces the stream until then.
+	Pacer *tsrtp.Pacer
 }
+
+// burstSpeedup lets a paced source catch up, so that a single pause does not delay it for good.
+const burstSpeedup = 0.05
 
 // Description implements live.Source.
 func (s *TSSource) Description() *sdp.Session { return tsrtp.Description() }
@@ -31,9 +40,13 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, s.Interrupt)()
 	align, buf := tsrtp.PacketAligner{OnSyncLoss: s.OnSyncLoss}, make([]byte, 64<<10)
 	for s.Err == nil {
+		began := time.Now()
 		n, err := s.Reader.Read(buf)
 		now := time.Now()
-		align.Align(buf[:n], func(ts []byte) { s.Packetize(ts, now, to) })
+		if s.PacesBursts && now.Sub(began) > live.BurstGap {
+			s.Pacer = &tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: tsrtp.MaxGap, Speedup: burstSpeedup}
+		}
+		align.Align(buf[:n], func(ts []byte) { s.deliver(ctx, ts, now, to) })
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
@@ -42,6 +55,18 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 		}
 	}
 	return s.Err
+}
+
+// deliver passes on TS packets that were read at the given time.
+func (s *TSSource) deliver(ctx context.Context, ts []byte, readAt time.Time, to live.Sink) {
+	if s.Pacer == nil {
+		s.Packetize(ts, readAt, to)
+		return
+	}
+	for chunk := range slices.Chunk(ts, tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
+		s.Pacer.Wait(ctx, chunk)
+		s.Packetize(chunk, time.Now(), to)
+	}
 }
 
 // Close implements live.Source.

@@ -103,6 +103,44 @@ func TestSilenceOfContinuousSource(t *testing.T) {
 	f("explicit timeout", testOptions{Timeout: 5 * time.Second}, 14*time.Second, false, 5)
 }
 
+// After the first pause, viewers get a steady stream. Late segments raise no alert.
+func TestBurstsArePaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const s = time.Second
+		pauses := []time.Duration{10 * s, 10 * s, 10 * s, 14 * s, 14 * s, 2 * s, 10 * s}
+		r := &burstRelay{segment: 10 * s, pauses: pauses}
+		feed := r.open(t, defaultTimeouts, false)
+		proxy.Sleep(t.Context(), 25*s) // a stream without keyframes takes that long to start
+		previous, _ := feed.Flow.LiveEdge()
+		secondsUntil(t, func() bool {
+			position, _ := feed.Flow.LiveEdge()
+			if step := position - previous; step > 200*time.Millisecond {
+				t.Fatalf("%v of media arrived at once", step)
+			}
+			previous = position
+			if r := feed.reg.Running()[0].Reception; !r.BehindSince.IsZero() {
+				t.Fatalf("the stream is behind: %+v", r)
+			}
+			return false
+		})
+		if previous < 120*s {
+			t.Errorf("only %v of media arrived", previous)
+		}
+	})
+}
+
+// A source with short pauses is not delayed until its timestamps are due.
+func TestShortPausesAreNotPaced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &burstRelay{segment: 4 * time.Second, pauses: []time.Duration{4 * time.Second}}
+		feed := r.open(t, defaultTimeouts, false)
+		proxy.Sleep(t.Context(), 23*time.Second)
+		if _, at := feed.Flow.LiveEdge(); time.Since(at) < 2*time.Second {
+			t.Errorf("media arrived %v ago, want it with the last segment", time.Since(at))
+		}
+	})
+}
+
 func TestSilenceOfPeer(t *testing.T) {
 	f := func(name, bursts string, diesAfter time.Duration, want int) {
 		synctest.Test(t, func(t *testing.T) {

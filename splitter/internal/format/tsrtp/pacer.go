@@ -12,6 +12,7 @@ import (
 type Pacer struct {
 	PID     int           // the PCR PID, or UnknownPID; reset it for each segment, since ads are muxed separately
 	MaxWait time.Duration // a longer wait is taken as a discontinuity
+	Speedup float64       // the fraction by which each wait is shorter than the timestamps say
 
 	mu    sync.Mutex
 	at    time.Time // the wall-clock time of ticks; zero before the first use
@@ -68,5 +69,6 @@ func (p *Pacer) delay(ticks uint32, now time.Time) time.Duration {
 
 // remaining returns the time until a timestamp is due, which is negative if it is past. p.mu must be held.
 func (p *Pacer) remaining(ticks uint32, now time.Time) time.Duration {
-	return p.at.Add(time.Duration(int32(ticks-p.ticks)) * time.Second / ClockRate).Sub(now)
+	d := time.Duration(int32(ticks-p.ticks)) * time.Second / ClockRate
+	return p.at.Add(d - time.Duration(p.Speedup*float64(d))).Sub(now)
 }
