@@ -17,6 +17,7 @@ import (
 	"weir/splitter/hls"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -70,6 +71,27 @@ func TestAudioChoiceDerivesOnlyWhatIsNeeded(t *testing.T) {
 	f(1, "lang=en&audio=aac", "audio-en-aac")
 	f(1, "audio=original", "audio-en")
 	f(0, "", "audio-en")
+}
+
+func TestFLVPlayerGetsAAC(t *testing.T) {
+	f := func(limit int, source media.Codec, query string, lacks []media.Codec, want media.Codec) {
+		t.Helper()
+		feed, _, _ := feedWith(t, limit, media.VideoTrack(media.H264), media.AudioTrack(source, 48000, 2))
+		o, _ := FLVForPlayer(feed, query, lacks)
+		carried := FLV.Carried(feed, media.WithAudio(media.Tracks(feed.SDP.Media), o.audio))
+		if got := carried[1].Codec; got != want {
+			t.Errorf("%s with %q, a limit of %d and no %v: %s, want %s", source, query, limit, lacks, got, want)
+		}
+	}
+	all := flv.EnhancedAudio()
+	f(1, media.Opus, "", all, media.AAC)
+	f(1, media.AC3, "lang=en", all, media.AAC)
+	f(1, media.EAC3, "", all, media.AAC)
+	f(1, media.MPEGAudio, "", all, media.MPEGAudio)
+	f(1, media.Opus, "audio=original", all, media.Opus)
+	f(1, media.Opus, "", []media.Codec{media.AC3}, media.Opus)
+	f(1, media.Opus, "audio=aac", nil, media.AAC)
+	f(0, media.Opus, "", all, media.Opus)
 }
 
 func sendAudio(c *proxytest.Camera, n int, interval time.Duration, ticks uint32, payload []byte) {

@@ -116,6 +116,21 @@ func (k *Kind[P]) In(f *live.Feed, query string) (o *PackagerOutput[P], warning 
 	return k.For(f, audio), warning
 }
 
+// FLVForPlayer is FLV.In for a player that may lack some audio codecs. It gets AAC in their place, unless its query
+// chooses the codec or the edge converts no audio.
+func FLVForPlayer(f *live.Feed, query string, lacks []media.Codec) (o *PackagerOutput[*flv.Packager], warning string) {
+	o, warning = FLV.In(f, query)
+	if live.AudioCodec(query) != "" || !f.Converters().IsEnabled() {
+		return o, warning
+	}
+	_, sections := f.Elementary()
+	carried := FLV.Carried(f, media.WithAudio(media.Tracks(sections), o.audio))
+	if slices.ContainsFunc(carried, func(t media.Track) bool { return slices.Contains(lacks, t.Codec) }) {
+		return FLV.In(f, query+"&"+string(live.AudioAAC))
+	}
+	return o, warning
+}
+
 // carried returns the tracks that the stream would carry. A packager that never runs shows that, so that no second
 // list of codecs has to be maintained.
 func (of *packagerFactory[P]) carried(f *live.Feed, tracks []media.Track) []media.Track {

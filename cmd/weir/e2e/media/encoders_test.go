@@ -43,7 +43,8 @@ func TestEnhancedRTMP(t *testing.T) {
 				c.options + " -f flv " + rtmpURL(n, "rtmp", path)
 			proxytest.Must(t, publishUntilLive(t, n, path, exec.Command(*newFFmpeg, strings.Fields(args)...)))
 			for _, input := range []string{
-				"-i " + rtmpURL(n, "rtmp", path), "-i http://" + n.Front.HTTPAddr().String() + path + ".flv",
+				"-i " + rtmpURL(n, "rtmp", path) + "?audio=original",
+				"-i http://" + n.Front.HTTPAddr().String() + path + ".flv?audio=original",
 				"-rtsp_transport tcp -i rtsp://" + n.Front.RTSPAddr().String() + path,
 			} {
 				if c.audio != "eac3" || !strings.Contains(input, "rtsp") { // ffmpeg has no depacketizer for E-AC-3

@@ -2,6 +2,7 @@ package flv
 
 import (
 	"bytes"
+	"maps"
 	"slices"
 	"strconv"
 
@@ -31,6 +32,9 @@ func AudioFourCC(c media.Codec) string {
 	}
 	return string(audioFourCCs[c])
 }
+
+// EnhancedAudio returns the audio codecs that need Enhanced RTMP.
+func EnhancedAudio() []media.Codec { return slices.Collect(maps.Keys(audioFourCCs)) }
 
 // FourCCs lists the codecs that a Demuxer takes in the form of Enhanced RTMP.
 var FourCCs = []string{

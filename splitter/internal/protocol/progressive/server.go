@@ -11,11 +11,13 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/cachecontrol"
 	"weir/proxy/httprule"
 	"weir/proxy/udp"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/timeshift"
@@ -125,10 +127,23 @@ func inLanguage[P remux.Packager](
 	w http.ResponseWriter, r *http.Request, f *live.Feed, kind *remux.Kind[P],
 ) *remux.PackagerOutput[P] {
 	stream, warning := kind.In(f, r.URL.RawQuery)
+	addWarning(w, warning)
+	return stream
+}
+
+func addWarning(w http.ResponseWriter, warning string) {
 	if warning != "" {
 		w.Header().Add("Weir-Warning", warning)
 	}
-	return stream
+}
+
+// lackedAudio returns the audio codecs that an FLV client may not play. HTTP has no way to announce them, but a Weir
+// of any release takes them all. One that only relays r must get the same as its own pull, to which it moves viewers.
+func lackedAudio(r *http.Request) []media.Codec {
+	if r.UserAgent() == "Weir" || cachecontrol.IsFromLowerTier(r.Header) {
+		return nil
+	}
+	return flv.EnhancedAudio()
 }
 
 // serveTS serves the feed as MPEG-TS.
@@ -151,7 +166,8 @@ func (s *server) serveTS(w http.ResponseWriter, r *http.Request, f *live.Feed) {
 
 // serveFLV serves the feed as HTTP-FLV.
 func (s *server) serveFLV(w http.ResponseWriter, r *http.Request, f *live.Feed) {
-	stream := inLanguage(w, r, f, remux.FLV)
+	stream, warning := remux.FLVForPlayer(f, r.URL.RawQuery, lackedAudio(r))
+	addWarning(w, warning)
 	serveStream(s, w, r, stream, func(x *httpViewer, packager *flv.Packager, first *flv.Burst) (err error) {
 		ctx, out := s.newRawWriter(w, r, "video/x-flv")
 		x.out = out

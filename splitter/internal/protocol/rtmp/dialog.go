@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +14,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/publish"
 )
 
@@ -41,6 +44,7 @@ type dialog struct {
 
 	isConnected bool
 	app, tcURL  string
+	lacks       []media.Codec // the audio codecs of Enhanced RTMP that connect has not announced
 
 	created       uint32 // the number of message streams, which is also the ID of the last
 	isMultiplexed bool
@@ -98,6 +102,7 @@ func (d *dialog) connect(r command) error {
 	}
 	d.isConnected = true
 	d.app, d.tcURL, d.client.UserAgent = r.field(0, "app"), r.field(0, "tcUrl"), r.field(0, "flashVer")
+	d.lacks = slices.DeleteFunc(flv.EnhancedAudio(), r.announces)
 	return d.send(0, control(typeWindowAckSize, ackWindow), control(typePeerBandwidth, ackWindow, dynamicLimit),
 		control(typeSetChunkSize, serverChunkSize),
 		call("_result", r.transaction, greeting...))

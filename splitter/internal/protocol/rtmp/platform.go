@@ -21,10 +21,13 @@ import (
 const maxGOP = 4100 * time.Millisecond
 
 // takes reports whether the server is Weir, or has declared an audio codec as in Enhanced RTMP.
-func (c *client) takes(audio media.Codec) bool {
+func (c *client) takes(audio media.Codec) bool { return c.greeting.announces(audio) || c.isWeir() }
+
+// announces reports whether connect, or the response to it, declares an audio codec as in Enhanced RTMP.
+func (c command) announces(audio media.Codec) bool {
 	names := []string{"*", flv.AudioFourCC(audio)}
-	for i := range c.greeting.args {
-		fields := arg[amf0.Object](c.greeting.args, i)
+	for i := range c.args {
+		fields := arg[amf0.Object](c.args, i)
 		list, _ := fields.Get("fourCcList")
 		listed, _ := list.(amf0.StrictArray)
 		info, _ := fields.Get("audioFourCcInfoMap")
@@ -37,7 +40,7 @@ func (c *client) takes(audio media.Codec) bool {
 			}
 		}
 	}
-	return c.isWeir()
+	return false
 }
 
 // isWeir reports whether the server is Weir.

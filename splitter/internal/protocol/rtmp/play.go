@@ -8,6 +8,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/outcome"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/remux"
@@ -23,7 +24,7 @@ func (s *Server) play(ctx context.Context, d *dialog) error {
 		s.refuse(d, playRefusal(err))
 		return fmt.Errorf("%w: %w", errProtocol, err)
 	}
-	p := &player{streamID: d.request.streamID, replies: make(replyQueue, maxReplies)}
+	p := &player{streamID: d.request.streamID, lacks: d.lacks, replies: make(replyQueue, maxReplies)}
 	d.out = p.replies
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -55,7 +56,7 @@ func (s *Server) join(ctx context.Context, p *player, v *proxy.Viewer) error {
 	}
 	defer func() { session.Leave(err) }()
 	session.Feed.WaitElementary(ctx)
-	stream, _ := remux.FLV.In(session.Feed, v.Query) // RTMP has no place for the warning
+	stream, _ := remux.FLVForPlayer(session.Feed, v.Query, p.lacks) // RTMP has no place for the warning
 	out, first, err := remux.Open(ctx, stream, (*flv.Packager).Start)
 	if err != nil {
 		session.MarkRefused()
@@ -94,6 +95,7 @@ func (q replyQueue) Write(b []byte) (int, error) {
 type player struct {
 	to       netio.StreamConn
 	streamID uint32
+	lacks    []media.Codec // as in dialog
 	replies  replyQueue
 	config   *flv.Config // of the last burst
 }

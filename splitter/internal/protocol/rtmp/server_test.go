@@ -4,13 +4,17 @@ import (
 	"cmp"
 	"errors"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/media"
 )
 
 // clientHello is a handshake whose C2 does not echo S1, as from Streamlabs.
@@ -27,6 +31,24 @@ func readViewer(in []byte) (*proxy.Viewer, error) {
 
 func connectTo(app, tcURL string) message {
 	return call("connect", 1, object("app", app, "tcUrl", tcURL, "flashVer", "FMLE/3.0"))
+}
+
+func TestPlayerAnnouncesAudio(t *testing.T) {
+	f := func(properties amf0.Object, want ...media.Codec) {
+		t.Helper()
+		in := encode(0, initialChunkSize, []message{call("connect", 1, properties), call("play", 2, nil, "cam")})
+		d := &dialog{conn: newConn(script(clientHello+string(in)), serverChunkSize)}
+		proxytest.Must(t, cmp.Or(d.handshake(), d.readRequest()))
+		slices.Sort(want)
+		if got := slices.Sorted(slices.Values(d.lacks)); !slices.Equal(got, want) {
+			t.Errorf("%v lacks %v, want %v", properties, got, want)
+		}
+	}
+	f(object("audioCodecs", 4071.0), media.Opus, media.AC3, media.EAC3)
+	f(object("fourCcList", amf0.StrictArray{"hvc1", "av01"}), media.Opus, media.AC3, media.EAC3)
+	f(object("audioFourCcInfoMap", object("Opus", 1.0)), media.AC3, media.EAC3)
+	f(object("fourCcList", amf0.StrictArray{"*"}))
+	f(object("fourCcList", amf0.StrictArray{"avc1", "hvc1", "av01", "mp4a", ".mp3", "Opus", "ac-3", "ec-3"})) // Weir
 }
 
 func TestRequestTargets(t *testing.T) {
