@@ -149,23 +149,17 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		if f := fs.Lookup("mode"); f != nil {
 			o.lacksRelay = !strings.Contains(f.Value.String(), "passthrough")
 		}
-		if !isSet(fs, "splitter.timeout") {
+		if !proxy.IsFlagSet(fs, "splitter.timeout") {
 			o.startTimeout = 2 * o.Timeout
 			o.burstTimeout = 3 * o.Timeout
 		}
-		if f := fs.Lookup("rtsp"); f != nil && f.Value.String() == "" && !isSet(fs, "splitter.udp") {
+		if f := fs.Lookup("rtsp"); f != nil && f.Value.String() == "" && !proxy.IsFlagSet(fs, "splitter.udp") {
 			o.UDP = "" // RTSPS, HTTP tunnels and other edges carry the media in their connections
 		}
 		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
 		return newSplitter(*o, &protocols, env)
 	}
-}
-
-// isSet reports whether the operator has set a flag, if only to its default.
-func isSet(fs *flag.FlagSet, name string) (ok bool) {
-	fs.Visit(func(f *flag.Flag) { ok = ok || f.Name == name })
-	return ok
 }
 
 func (o *Options) declareInputFlags(fs *flag.FlagSet) {
