@@ -22,15 +22,11 @@ type TSSource struct {
 	Release   func() // called by Close
 	// OnSyncLoss is called when Run discards bytes between TS packets. It may be nil.
 	OnSyncLoss func()
-	// PacesBursts makes Run deliver in real time once Reader has paused for live.BurstGap. Viewers would otherwise fall
-	// megabytes behind at each burst and skip, and HLS players would run dry between bursts.
-	PacesBursts bool
-	// Pacer, unless it is nil, paces the stream until then.
-	Pacer *tsrtp.Pacer
-}
+	// Bursts, unless it is nil, spreads what Reader delivers at once.
+	Bursts *BurstPacer
 
-// burstSpeedup lets a paced source catch up, so that a single pause does not delay it for good.
-const burstSpeedup = 0.05
+	pacer *tsrtp.Pacer // for the latest read; may be nil
+}
 
 // Description implements live.Source.
 func (s *TSSource) Description() *sdp.Session { return tsrtp.Description() }
@@ -43,9 +39,7 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 		began := time.Now()
 		n, err := s.Reader.Read(buf)
 		now := time.Now()
-		if s.PacesBursts && now.Sub(began) > live.BurstGap {
-			s.Pacer = &tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: tsrtp.MaxGap, Speedup: burstSpeedup}
-		}
+		s.pacer = s.Bursts.afterRead(began, now)
 		align.Align(buf[:n], func(ts []byte) { s.deliver(ctx, ts, now, to) })
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -59,12 +53,12 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 
 // deliver passes on TS packets that were read at the given time.
 func (s *TSSource) deliver(ctx context.Context, ts []byte, readAt time.Time, to live.Sink) {
-	if s.Pacer == nil {
+	if s.pacer == nil {
 		s.Packetize(ts, readAt, to)
 		return
 	}
 	for chunk := range slices.Chunk(ts, tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
-		s.Pacer.Wait(ctx, chunk)
+		s.pacer.Wait(ctx, chunk)
 		s.Packetize(chunk, time.Now(), to)
 	}
 }

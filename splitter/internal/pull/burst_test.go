@@ -103,18 +103,25 @@ func TestSilenceOfContinuousSource(t *testing.T) {
 	f("explicit timeout", testOptions{Timeout: 5 * time.Second}, 14*time.Second, false, 5)
 }
 
-// After the first pause, viewers get a steady stream. Late segments raise no alert.
+// After the second pause, viewers get a steady stream. Late segments raise no alert, and are made up for at a pace that
+// viewers keep up with.
 func TestBurstsArePaced(t *testing.T) {
+	const s = time.Second
+	testPacing(t, []time.Duration{10 * s}, 200*time.Millisecond)
+	testPacing(t, []time.Duration{10 * s, 10 * s, 10 * s, 14 * s, 14 * s, 2 * s, 10 * s}, 400*time.Millisecond)
+}
+
+// testPacing checks the most media that arrives within 50 ms.
+func testPacing(t *testing.T, pauses []time.Duration, maxStep time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		const s = time.Second
-		pauses := []time.Duration{10 * s, 10 * s, 10 * s, 14 * s, 14 * s, 2 * s, 10 * s}
 		r := &burstRelay{segment: 10 * s, pauses: pauses}
 		feed := r.open(t, defaultTimeouts, false)
 		proxy.Sleep(t.Context(), 25*s) // a stream without keyframes takes that long to start
 		previous, _ := feed.Flow.LiveEdge()
 		secondsUntil(t, func() bool {
 			position, _ := feed.Flow.LiveEdge()
-			if step := position - previous; step > 200*time.Millisecond {
+			if step := position - previous; step > maxStep {
 				t.Fatalf("%v of media arrived at once", step)
 			}
 			previous = position

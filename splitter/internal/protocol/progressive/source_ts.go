@@ -18,18 +18,18 @@ var TSFormat = fetch.StreamFormat{
 		}
 		return &fetch.TSSource{
 			Packetizer: tsrtp.NewPacketizer(true), Reader: res.Reader, Name: "the response", Interrupt: res.Cancel,
-			Release: func() { res.Body.Close() }, PacesBursts: true, Pacer: startPacer(res.Client.Feed),
+			Release: func() { res.Body.Close() }, Bursts: newBurstPacer(res.Client.Feed),
 		}, nil
 	},
 	IsContinuous: true,
 }
 
-// startPacer limits the first connection of a feed to five times real time, so that the first viewers keep up with its
-// initial burst. At ten times, the HLS window overtakes a player between two reloads. startPacer returns nil for a
-// reconnect, which skips that burst, and for an origin's shared response, whose viewers already have it. f may be nil.
-func startPacer(f *live.Feed) *tsrtp.Pacer {
-	if f == nil || f.IsOpen() || f.IsResponse() {
-		return nil
+// newBurstPacer paces the initial burst of a feed's first connection too. A reconnect skips that burst, and the viewers
+// of an origin's shared response already have it. f may be nil.
+func newBurstPacer(f *live.Feed) *fetch.BurstPacer {
+	b := &fetch.BurstPacer{}
+	if f != nil && !f.IsOpen() && !f.IsResponse() {
+		b.CatchUp(time.Now())
 	}
-	return &tsrtp.Pacer{PID: tsrtp.UnknownPID, MaxWait: 200 * time.Millisecond, Speedup: 0.8}
+	return b
 }
