@@ -10,6 +10,7 @@ import (
 	"net/textproto"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"weir/cache/internal/originbody"
@@ -48,6 +49,7 @@ type cacheFill struct {
 
 	incoming *store.Fill // the body being stored, if any
 
+	waiters       atomic.Int32 // in waitForFill
 	began         time.Time
 	overdueOnce   sync.Once
 	overdueSignal chan struct{} // see overdue
@@ -196,9 +198,10 @@ func (f *cacheFill) run() {
 }
 
 // extendTimeout returns how much longer to wait for the header after the timeout: not at all if another origin or a
-// stale copy could answer.
+// stale copy could answer, if the viewers have left, or if the fill keeps others out of a full origin.
 func (f *cacheFill) extendTimeout() time.Duration {
-	if f.attempts.Origins() > 1 || f.canServeStale(true) {
+	hasAlternative := f.attempts.Origins() > 1 || f.canServeStale(true)
+	if hasAlternative || f.waiters.Load() == 0 || f.attempts.IsAtLimit() {
 		return 0
 	}
 	f.trace.MarkOverdue()

@@ -13,9 +13,9 @@ import (
 
 func TestFillWaitsLongerIfNothingElseCouldAnswer(t *testing.T) {
 	type scene struct {
-		isSet, hasCopy bool
-		origins        int
-		late           time.Duration
+		isSet, hasCopy, isFull bool
+		origins                int
+		late                   time.Duration
 	}
 	f := func(s scene, code int, after time.Duration) {
 		inBubble(t, func(t bubble) {
@@ -23,6 +23,7 @@ func TestFillWaitsLongerIfNothingElseCouldAnswer(t *testing.T) {
 			withOrigins := func(u proxy.Upstream) proxy.Upstream {
 				return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
 					search.AttemptsOf(req.Context()).SetOrigins(s.origins)
+					search.AttemptsOf(req.Context()).WatchLimit(func() bool { return s.isFull })
 					return u.RoundTrip(req)
 				}}
 			}
@@ -46,5 +47,22 @@ func TestFillWaitsLongerIfNothingElseCouldAnswer(t *testing.T) {
 	f(scene{late: time.Hour}, 504, time.Minute)
 	f(scene{late: slow, isSet: true}, 504, 30*time.Second)
 	f(scene{late: slow, origins: 2}, 504, 30*time.Second)
+	f(scene{late: slow, isFull: true}, 504, 30*time.Second)
 	f(scene{late: slow, hasCopy: true}, 200, 30*time.Second)
+}
+
+func TestFillWithoutViewersGetsNoExtraTime(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		ended := make(chan time.Time, 1)
+		r := startCache(t, func(_ http.ResponseWriter, req *http.Request) {
+			<-req.Context().Done()
+			ended <- time.Now()
+		}, func(o *Options) { o.Timeout, o.isDefaultTimeout = 30*time.Second, true })
+		r.client.Timeout = 3 * time.Second
+		began := time.Now()
+		r.try("GET", "/a.mp4")
+		if after := (<-ended).Sub(began); after != 30*time.Second {
+			t.Errorf("the fill ended after %v", after)
+		}
+	})
 }

@@ -525,6 +525,8 @@ const (
 func (v *viewerRequest) waitForFill(
 	f *cacheFill, first bool, timeout <-chan time.Time,
 ) (res *http.Response, end fillWaitResult) {
+	f.waiters.Add(1)
+	defer f.waiters.Add(-1)
 	private, interim := f.private, f.interim
 	if !first {
 		private, interim = nil, nil

@@ -229,6 +229,9 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 		o := a.o
 		w.Extend = func() time.Duration { return rr.extendTimeout(o) }
 	}
+	if attempts := search.AttemptsOf(rr.req.Context()); attempts != nil { // a fill has its own timer
+		attempts.WatchLimit(a.o.isAtLimit)
+	}
 	x, err := rr.router.follow(a.o, rr.req, out, w)
 	if err != nil {
 		return err
@@ -249,12 +252,13 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 }
 
 // extendTimeout returns how much longer to wait for o after the header timeout: not at all if something else could
-// answer. The origin's silence is reported now, in either case.
+// answer, or if the request keeps others out. The origin's silence is reported now, in either case.
 func (rr *retryableRequest) extendTimeout(o *origin) time.Duration {
 	isOther := func(usable *origin) bool { return usable != o }
 	canFailOver := isGetOrHead(rr.req) && slices.ContainsFunc(rr.router.table.filterUsable(rr.origins), isOther)
 	extra := forward.LastResortTimeout - rr.hardTimeout
-	if canFailOver || rr.hasBackupFolder || extra <= 0 {
+	hasAlternative := canFailOver || rr.hasBackupFolder
+	if hasAlternative || extra <= 0 || o.isAtLimit() {
 		return 0
 	}
 	rr.router.recorder.recordFailure(o, httpclient.ErrStalled)

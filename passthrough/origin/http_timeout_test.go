@@ -107,7 +107,7 @@ func TestLastResortWaitsLonger(t *testing.T) {
 	f := func(method string, isDefault bool, late time.Duration, code int, after time.Duration, origins ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, append([]string{"-origin.check=0", "-origin=http://a"}, origins...)...)
+			b := balancer(t, append([]string{"-origin.check=0"}, origins...)...)
 			serveSlowly(b, func(string) time.Duration { return late })
 			h := forward.New(forward.Options{
 				Upstream: b, ID: "edge", Timeout: 10 * time.Second, IsDefaultTimeout: isDefault, Log: zap.NewNop(),
@@ -121,11 +121,14 @@ func TestLastResortWaitsLonger(t *testing.T) {
 		})
 	}
 	const s, never = time.Second, time.Hour
-	f("GET", true, 25*s, 200, 25*s)
-	f("GET", true, never, 504, 60*s)
-	f("GET", false, 25*s, 504, 10*s)
-	f("GET", true, 25*s, 504, 11*s, "-origin=http://b") // the hedge began after 1 s
-	f("POST", true, 25*s, 200, 25*s, "-origin=http://b") // it would not be repeated
+	const a, b = "-origin=http://a", "-origin=http://b"
+	f("GET", true, 25*s, 200, 25*s, a)
+	f("GET", true, never, 504, 60*s, a)
+	f("GET", false, 25*s, 504, 10*s, a)
+	f("GET", true, 25*s, 504, 11*s, a, b)  // the hedge began after 1 s
+	f("POST", true, 25*s, 200, 25*s, a, b) // it would not be repeated
+	f("GET", true, 25*s, 504, 10*s, a+"#max=1")
+	f("GET", true, 25*s, 200, 25*s, a+"#max=2")
 }
 
 // An upload that takes longer than the header timeout continues as long as data keeps coming.

@@ -20,6 +20,7 @@ type Attempts struct {
 	spent    atomic.Int32
 	reserved atomic.Int32
 	doubts   atomic.Bool
+	isFull   atomic.Pointer[func() bool] // see WatchLimit
 }
 
 type attemptsKey struct{}
@@ -44,6 +45,15 @@ func (a *Attempts) Origins() int {
 		return 1
 	}
 	return 1 + int(a.others.Load())
+}
+
+// WatchLimit records how to tell whether the origin that is being asked has reached its connection limit.
+func (a *Attempts) WatchLimit(isFull func() bool) { a.isFull.Store(&isFull) }
+
+// IsAtLimit reports whether it has, so that a slow request keeps others out.
+func (a *Attempts) IsAtLimit() bool {
+	isFull := a.isFull.Load()
+	return isFull != nil && (*isFull)()
 }
 
 // Left returns how many requests may still be sent.
