@@ -137,7 +137,8 @@ func metricsPage(t *testing.T) string {
 	slices.Sort(rows)
 	return "# Metrics\n\n```sh\ncurl http://127.0.0.1:9090/metrics\n```\n\n" +
 		"Metrics are in the Prometheus format, and include the standard Go and process metrics. Names that end in " +
-		"`_total` are\ncounters. `_first_byte_seconds`, `_wait_seconds` and the figures from RTCP receiver reports are " +
+		"`_total` are\ncounters. `_first_byte_seconds`, `_wait_seconds` and the figures from " +
+		"RTCP receiver reports are " +
 		"histograms.\n" +
 		"An agent serves `weir_passthrough_agent_*` on its own admin address, " +
 		"`127.0.0.1:9091`.\n\n" +

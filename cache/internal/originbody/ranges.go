@@ -86,8 +86,8 @@ type File struct {
 }
 
 // CanCombine reports whether the ranges of a file with this header can be told from those of another version. That
-// needs a strong validator (RFC 9110 §15.3.7.3), or what Express sends: a weak ETag beside a strong date, on a body that
-// is not encoded. If-Range may carry neither of those, so each range must repeat both.
+// needs a strong validator (RFC 9110 §15.3.7.3), or what Express sends: a weak ETag beside a strong date, on a body
+// that is not encoded. If-Range may carry neither of those, so each range must repeat both.
 func CanCombine(h http.Header) bool {
 	return rules.StrongValidator(h) != "" || hasWeakTagAndStrongDate(h)
 }

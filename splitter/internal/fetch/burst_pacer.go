@@ -14,8 +14,8 @@ const (
 	minIdle = 100 * time.Millisecond
 )
 
-// A BurstPacer chooses the pace of MPEG-TS that arrives in bursts. Viewers would otherwise fall megabytes behind at each
-// burst and skip, and HLS players would run dry between bursts. The zero value passes data on at once until a pause.
+// A BurstPacer chooses the pace of MPEG-TS that arrives in bursts. Viewers would otherwise fall megabytes behind at
+// each burst and skip, and HLS players would run dry between bursts. The zero value paces nothing until a pause.
 //
 // After one pause, which a steady source may have too, it catches up quickly. If another one follows soon, it delivers
 // in real time for as long as that keeps up with the source.
