@@ -246,9 +246,12 @@ func TestRejectionNamesReason(t *testing.T) {
 	if res == nil || res.Code != 453 || res.Phrase != "Capacity Reached" || res.Header.Get("Retry-After") == "" {
 		t.Errorf("SETUP without a free slot: %+v", res)
 	}
-	code, head := g.sendHTTP(t, "GET /x HTTP/1.1\nHost: edge\n")
+	code, head := g.sendHTTP(t, "GET /x.mp4 HTTP/1.1\nHost: edge\n")
 	if code != 503 || !strings.Contains(head, "Retry-After: ") {
 		t.Errorf("GET without a free slot: %s", head)
+	}
+	if code, head := g.sendHTTP(t, "GET /page HTTP/1.1\nHost: edge\n"); code != 200 {
+		t.Errorf("a page for the client that plays: %s", head)
 	}
 	c.Conn.Close()
 	proxytest.WaitFor(t, "a slot for a retry on the same connection", func() bool {
