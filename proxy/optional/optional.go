@@ -52,7 +52,7 @@ type PartError interface{ Part() string }
 type Releaser interface{ Release() }
 
 // A Replayer is a Releaser that a mode can also give up before it has answered the first request. Once the mode has
-// returned, the handler chain gets the same viewer anew, with first in place of that request.
+// returned, the handler chain gets the same viewer again, with first in place of that request.
 type Replayer interface{ Replay(first *wire.Request) }
 
 // A Placer is a balancer that lets the edges of a cluster agree on the origin of a live stream. The edge that owns a
