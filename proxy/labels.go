@@ -12,17 +12,16 @@ const MaxLabelValues = 500
 // mistaken for a path or a host.
 const OverflowLabel = "(other)"
 
-// LabelLimiter bounds the cardinality of a metric label. The first MaxLabelValues names keep their own value for good,
-// so that a time series does not end while its stream continues. Configured names bypass it. The zero value is ready to
-// use, and is safe for concurrent use.
+// LabelLimiter bounds the cardinality of a metric label. A name keeps its own value until Retain releases it, so that a
+// time series does not end while its stream continues. Configured names bypass it. The zero value is ready to use, and
+// is safe for concurrent use.
 type LabelLimiter struct {
 	mu       sync.Mutex
 	assigned map[string]bool
 }
 
 // Label returns the metric label value for a path or origin that comes from a request rather than from the
-// configuration. It returns RedactPath(name) for the first MaxLabelValues distinct names, and OverflowLabel for all
-// others.
+// configuration. It returns RedactPath(name) for up to MaxLabelValues names at a time, and OverflowLabel for all others.
 func (l *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
 	l.mu.Lock()
@@ -37,6 +36,19 @@ func (l *LabelLimiter) Label(name string) string {
 	}
 	l.assigned[name] = true
 	return name
+}
+
+// Retain releases the values of all names but the given ones. It suits gauges, whose series may end at any time.
+func (l *LabelLimiter) Retain(names []string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	kept := map[string]bool{}
+	for _, name := range names {
+		if name = RedactPath(name); l.assigned[name] {
+			kept[name] = true
+		}
+	}
+	l.assigned = kept
 }
 
 // RedactPhrase returns a server's reason phrase without the words that may be part of a URL. Some servers repeat the

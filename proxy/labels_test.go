@@ -32,3 +32,19 @@ func TestRedactPath(t *testing.T) {
 	f("/a/token=s3cr", "/a/token=…")
 	f("/caf\xe9", "/caf\uFFFD")
 }
+
+func TestEndedNamesGiveTheirLabelsBack(t *testing.T) {
+	var l LabelLimiter
+	for i := range MaxLabelValues {
+		l.Label(fmt.Sprintf("/live/%d", i))
+	}
+	l.Retain([]string{"/live/7", "/waiting"})
+	for i := range MaxLabelValues - 1 {
+		if name := fmt.Sprintf("/next/%d", i); l.Label(name) != name {
+			t.Fatalf("%s has no label", name)
+		}
+	}
+	if kept, late := l.Label("/live/7"), l.Label("/waiting"); kept != "/live/7" || late != OverflowLabel {
+		t.Errorf("got %q and %q", kept, late)
+	}
+}

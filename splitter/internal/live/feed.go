@@ -196,7 +196,7 @@ func (f *Feed) MarkUp(from Origin) {
 	f.reg.Metrics.pulls.Inc()
 	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
 	if f.isOpening() {
-		f.Counters = f.reg.Counters(f.Path)
+		f.Counters = f.reg.paths.acquire(f.Path)
 	}
 	if from.IsPeer {
 		f.direct.Store(false)

@@ -1,15 +1,12 @@
 package live
 
 import (
-	"strings"
 	"sync"
-	"sync/atomic"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"weir/proxy"
-	"weir/proxy/udp"
 )
 
 // Metrics are the counters that all protocols share.
@@ -39,7 +36,9 @@ func (r *Registry) registerMetrics() {
 		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
 	}
-	r.paths = &streamMetricsCollector{reg: r, byLabel: map[string]*StreamCounters{}}
+	r.paths = &streamMetricsCollector{
+		reg: r, byLabel: map[string]*StreamCounters{}, limited: map[string]*StreamCounters{},
+	}
 	r.cfg.Metrics.MustRegister(r.paths)
 	auto.NewCounterFunc(counter("sent_bytes_total", "Bytes of media sent to viewers."),
 		func() float64 { sent, _ := r.paths.totals(); return float64(sent) })
@@ -62,50 +61,15 @@ func (r *Registry) viewerCount() int {
 	return n
 }
 
-// StreamCounters accumulate the metrics of all feeds that share a stream label.
-type StreamCounters struct {
-	VODViewers atomic.Int64 // viewers that play a VOD asset at this path, and are therefore not subscribed to a feed
-
-	label string
-	jumps prometheus.Counter
-	sent  atomic.Uint64
-	input ingestCounters // guarded by streamMetricsCollector.mu
-}
-
-type ingestCounters struct{ bytes, lostPackets uint64 }
-
-// Label returns the value of the stream label.
-func (c *StreamCounters) Label() string { return c.label }
-
-// Sent counts n bytes of media sent to viewers.
-func (c *StreamCounters) Sent(n int) { c.sent.Add(uint64(n)) }
-
-// Jumped counts that a slow viewer skipped to a later keyframe.
-func (c *StreamCounters) Jumped() { c.jumps.Inc() }
-
-// Counters returns the metric counters for path, which must name an existing stream. Each configured source has its own
-// stream label. Other paths get a limited number of labels, since clients choose those paths.
-func (r *Registry) Counters(path string) *StreamCounters {
-	m, label := r.paths, strings.ToValidUTF8(path, "\uFFFD")
-	if _, _, isGroup := udp.ParseUDPXYPath(path); isGroup || !r.IsSource(path) || r.ListOf(path).Path != "" {
-		label = m.labels.Label(path)
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.byLabel[label] == nil {
-		m.byLabel[label] = &StreamCounters{label: label, jumps: r.Metrics.jumps}
-	}
-	return m.byLabel[label]
-}
-
 // streamMetricsCollector is the collector of the metrics with a stream label. Only the bytes sent are counted per
 // packet; the rest is read at scrape time.
 type streamMetricsCollector struct {
-	reg    *Registry
-	labels proxy.LabelLimiter
+	reg *Registry
 
-	mu      sync.Mutex
-	byLabel map[string]*StreamCounters // entries are never removed, since a counter must not decrease
+	mu           sync.Mutex
+	byLabel      map[string]*StreamCounters
+	limited      map[string]*StreamCounters // those of byLabel that count toward proxy.MaxLabelValues
+	releasedSent uint64                     // by the streams that have given their labels back
 }
 
 func streamDesc(name, help string) *prometheus.Desc {
@@ -138,6 +102,7 @@ func (m *streamMetricsCollector) collectInput(f *Feed) {
 func (m *streamMetricsCollector) totals() (sent uint64, vodViewers int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	sent = m.releasedSent
 	for _, c := range m.byLabel {
 		sent += c.sent.Load()
 		vodViewers += int(c.VODViewers.Load())

@@ -388,6 +388,7 @@ func (r *Registry) runFeed(ctx context.Context, f *Feed) {
 	defer proxy.Recover(f.Log, proxy.ScopeSource, func(error) { r.remove(f, nil) })
 	err := f.pull(ctx)
 	if !f.isOpening() {
+		defer r.paths.release(f.Counters)
 		f.end(ctx, err != nil)
 		r.paths.collectInput(f)
 		r.negative.logged.Remove(f.StreamKey)

@@ -175,6 +175,13 @@ func (c *collector) Collect(ch chan<- prometheus.Metric) {
 	ch <- prometheus.MustNewConstMetric(readDesc, prometheus.CounterValue, float64(n.read.Load()))
 	ch <- prometheus.MustNewConstMetric(gapsDesc, prometheus.CounterValue, float64(n.gaps.Load()))
 	ch <- prometheus.MustNewConstMetric(lostDesc, prometheus.CounterValue, time.Duration(n.lost.Load()).Seconds())
+	var paths []string
+	for _, s := range status.Streams {
+		if len(s.Ranges) > 0 {
+			paths = append(paths, s.Path)
+		}
+	}
+	c.paths.Retain(paths)
 	recorded := map[string]time.Duration{}
 	for _, s := range status.Streams {
 		for _, r := range s.Ranges {

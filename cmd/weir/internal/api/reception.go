@@ -70,7 +70,13 @@ func (c *receptionCollector) Describe(to chan<- *prometheus.Desc) {
 // Collect implements prometheus.Collector.
 func (c *receptionCollector) Collect(to chan<- prometheus.Metric) {
 	lag, loss := map[string]float64{}, map[string]float64{}
-	for k, r := range c.server.receptions() {
+	receptions := c.server.receptions()
+	var paths []string
+	for k := range receptions {
+		paths = append(paths, k.Path)
+	}
+	c.labels.Retain(paths)
+	for k, r := range receptions {
 		label := strings.ToValidUTF8(k.Path, "\uFFFD")
 		if c.server.cfg.Balancer.SourceTarget(k.Path) == "" {
 			label = c.labels.Label(k.Path)

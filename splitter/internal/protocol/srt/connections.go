@@ -21,24 +21,32 @@ type Connections struct {
 
 	mu    sync.Mutex // acquired before the lock of a connection
 	open  map[*connection]struct{}
-	ended map[series]totals // entries are never removed, since a counter must not decrease
+	ended map[account]totals // an entry lasts as long as its stream's label
 }
 
 type connection struct {
-	conn   *srtconn.Conn
-	series series
-	path   string
-	since  time.Time
+	account
+	conn  *srtconn.Conn
+	path  string
+	since time.Time
 }
 
 func (c *connection) status() stream.SRTConnection {
 	s := c.conn.Stats()
 	return stream.SRTConnection{
-		Path: c.path, Role: c.series.role, Address: c.conn.RemoteAddr().String(), Since: c.since, KeyBits: s.KeyBits,
+		Path: c.path, Role: c.role, Address: c.conn.RemoteAddr().String(), Since: c.since, KeyBits: s.KeyBits,
 		Latency: s.Latency.Seconds(), RTT: s.RTT.Round(time.Microsecond).Seconds(),
 		Packets: s.Packets, Lost: s.Lost, Retransmitted: s.Retransmitted, Dropped: s.Dropped,
 	}
 }
+
+// An account is what the connections of one series have in common.
+type account struct {
+	counters *live.StreamCounters
+	role     stream.SRTRole
+}
+
+func (a account) series() series { return series{a.counters.Label(), a.role} }
 
 type series struct {
 	label string
@@ -61,13 +69,13 @@ func (t totals) add(c stream.SRTConnection) totals {
 
 // NewConnections returns an empty list for the streams of feeds.
 func NewConnections(feeds *live.Registry) *Connections {
-	return &Connections{feeds: feeds, open: map[*connection]struct{}{}, ended: map[series]totals{}}
+	return &Connections{feeds: feeds, open: map[*connection]struct{}{}, ended: map[account]totals{}}
 }
 
 // watch shows a connection in the API and the metrics until the returned function is called. log must name the
 // stream.
 func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRole, log *zap.Logger) func() {
-	c := &connection{conn, series{all.feeds.Counters(path).Label(), role}, path, time.Now()}
+	c := &connection{account{all.feeds.Counters(path), role}, conn, path, time.Now()}
 	conn.OnProblem(func(problem error) { all.report(c, problem, log) })
 	all.mu.Lock()
 	defer all.mu.Unlock()
@@ -76,21 +84,29 @@ func (all *Connections) watch(conn *srtconn.Conn, path string, role stream.SRTRo
 		all.mu.Lock()
 		defer all.mu.Unlock()
 		delete(all.open, c)
-		all.ended[c.series] = all.ended[c.series].add(c.status())
+		if _, ok := all.ended[c.account]; !ok {
+			all.dropReleased()
+		}
+		all.ended[c.account] = all.ended[c.account].add(c.status())
 	}
+}
+
+// dropReleased forgets the streams that have given their labels back. all.mu must be held.
+func (all *Connections) dropReleased() {
+	maps.DeleteFunc(all.ended, func(a account, _ totals) bool { return a.counters.IsReleased() })
 }
 
 // report logs a problem of a connection. Unless only a viewer has it, the stream's status shows it too.
 func (all *Connections) report(c *connection, problem error, log *zap.Logger) {
 	level := zap.InfoLevel
-	if c.series.role != stream.SRTViewer {
+	if c.role != stream.SRTViewer {
 		level = zap.WarnLevel
 		for _, f := range all.feeds.AtPath(c.path) {
-			f.Warn(fmt.Sprintf("SRT %s: %v", c.series.role, problem))
+			f.Warn(fmt.Sprintf("SRT %s: %v", c.role, problem))
 		}
 	}
 	// A publisher's log has the keys role and address already.
-	log.Log(level, "SRT connection impaired", zap.String("connection", string(c.series.role)),
+	log.Log(level, "SRT connection impaired", zap.String("connection", string(c.role)),
 		zap.Stringer("remote", c.conn.RemoteAddr()), zap.Error(problem))
 }
 
@@ -151,12 +167,19 @@ func (all *Connections) Collect(to chan<- prometheus.Metric) {
 func (all *Connections) bySeries() map[series]totals {
 	all.mu.Lock()
 	defer all.mu.Unlock()
-	sums := maps.Clone(all.ended)
+	all.dropReleased()
+	sums := map[series]totals{}
+	for a, t := range all.ended {
+		sums[a.series()] = t
+	}
 	for c := range all.open {
+		if c.counters.IsReleased() {
+			continue
+		}
 		status := c.status()
-		t := sums[c.series].add(status)
+		t := sums[c.series()].add(status)
 		t.connections, t.rtt = t.connections+1, max(t.rtt, status.RTT)
-		sums[c.series] = t
+		sums[c.series()] = t
 	}
 	return sums
 }
