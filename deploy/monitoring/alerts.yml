@@ -16,7 +16,7 @@ groups:
           summary: "Camera {{ $labels.source }} ({{ $labels.origin }}) rejects the credentials"
           description: "Correct the user name and password in its -source URL."
       - alert: OriginDown
-        expr: max by (origin) (weir_passthrough_origin_up{source=""}) == 0
+        expr: max by (origin) (weir_passthrough_origin_up{source=""}) == 0 unless on (origin) min by (origin) (weir_passthrough_origin_maintenance) == 1
         for: 1m
         labels: {severity: critical}
         annotations:

@@ -183,6 +183,9 @@ func (r *healthRecorder) updateState(o *origin, err error, change func(now time.
 	}
 	// do not log "up" for a failure that is below the threshold
 	changed := o.logged != after && (err == nil || after != health.Up)
+	if changed && after != health.Up && r.table.isInMaintenance(o) {
+		changed = false // the first health check after the maintenance reports it
+	}
 	if changed {
 		o.logged = after
 	}

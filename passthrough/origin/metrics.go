@@ -100,6 +100,8 @@ var (
 			"source is the path of a -source.")
 	originInUse    = originDesc("in_use", "Sessions and requests in progress at an origin.")
 	originRejected = originDesc("password_refused", "1 while a -source rejects the edge's credentials.")
+
+	originMaintenance = originDesc("maintenance", "1 while an origin is drained, and others serve all of its paths.")
 )
 
 // originLabels holds the label values of the per-origin metrics.
@@ -109,11 +111,13 @@ type originLabels struct{ origin, source string }
 type originTotals struct {
 	up, rejected float64
 	inUse        int
+
+	addresses, inMaintenance int
 }
 
 // Describe implements [prometheus.Collector].
 func (c *originCollector) Describe(to chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{originUp, originInUse, originRejected} {
+	for _, d := range []*prometheus.Desc{originUp, originInUse, originRejected, originMaintenance} {
 		to <- d
 	}
 }
@@ -128,8 +132,18 @@ func (c *originCollector) Collect(to chan<- prometheus.Metric) {
 		gauge(originInUse, float64(s.inUse))
 		if l.source != "" {
 			gauge(originRejected, s.rejected)
+		} else {
+			gauge(originMaintenance, s.maintenance())
 		}
 	}
+}
+
+// maintenance returns 1 if all addresses are in maintenance, and otherwise 0.
+func (t *originTotals) maintenance() float64 {
+	if t.addresses > 0 && t.inMaintenance == t.addresses {
+		return 1
+	}
+	return 0
 }
 
 func (c *originCollector) sums() map[originLabels]*originTotals {
@@ -148,6 +162,10 @@ func (c *originCollector) sums() map[originLabels]*originTotals {
 		}
 		for _, o := range c.table.origins[cfg] {
 			s.add(o)
+			s.addresses++
+			if c.table.isInMaintenance(o) {
+				s.inMaintenance++
+			}
 		}
 		if status := active[cfg.Source]; status.State == stream.Failed {
 			s.up = 0

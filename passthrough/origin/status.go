@@ -40,6 +40,8 @@ type OriginStatus struct {
 
 	Stream stream.Status `json:"stream,omitzero"` // of a source, unless idle; if it has failed, State is down
 
+	InMaintenance bool `json:"-"` // it is drained, and other origins serve its paths
+
 	Discovered bool     `json:"discovered,omitempty"` // reported by an agent rather than configured
 	Agent      string   `json:"agent,omitempty"`
 	Word       string   `json:"word,omitempty"`    // state according to the agent: ready, draining, unwell or silent
@@ -140,8 +142,20 @@ func (b *Balancer) status(o *origin) OriginStatus {
 	if s.Stream.State == stream.Failed && !o.health.Down {
 		s.State, s.Since, s.Reason = health.Down, s.Stream.Since, s.Stream.LastError
 	}
+	s.InMaintenance = b.table.isInMaintenance(o)
 	o.agent.fillStatus(&s, time.Now())
 	return s
+}
+
+// isInMaintenance reports whether o is drained while other origins serve all of its paths. It may then be stopped
+// without an alert. t.mu must be held.
+func (t *originTable) isInMaintenance(o *origin) bool {
+	if o.Source != "" || !o.agent.isDraining() {
+		return false
+	}
+	return !slices.ContainsFunc(t.pools, func(p *pool) bool {
+		return o.isAmong(p.origins) && !slices.ContainsFunc(p.origins, (*origin).isUsable)
+	})
 }
 
 // errNoOrigins reports that there is no origin or source at all.

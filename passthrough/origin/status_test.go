@@ -211,7 +211,8 @@ func TestMetrics(t *testing.T) {
 		"missing_found_total": 0, "playlists_back_total": 0, "playlists_withheld_total": 0, "origin_sessions": 1,
 		"origins up": 0, "origins down": 1, "origins ejected": 1, "origins idle": 1,
 		"origin_up a:554 ": 0, "origin_up b:554 ": 0, "origin_up c:554 ": 1, "origin_in_use a:554 ": 0,
-		"origin_in_use b:554 ": 1, "origin_in_use c:554 ": 0}
+		"origin_in_use b:554 ": 1, "origin_in_use c:554 ": 0, "origin_maintenance a:554 ": 0,
+		"origin_maintenance b:554 ": 0, "origin_maintenance c:554 ": 0}
 	if fmt.Sprint(got) != fmt.Sprint(want) {
 		t.Errorf("metrics = %v\nwant      %v", got, want)
 	}

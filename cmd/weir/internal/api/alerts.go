@@ -83,6 +83,8 @@ func (s *Server) originAlerts() (all []Alert) {
 	for _, o := range s.cfg.Balancer.Servers() {
 		a := Alert{Kind: alert.OriginDown, Origin: o.Name, Since: o.Since}
 		switch {
+		case o.InMaintenance:
+			continue
 		case o.Trouble != "":
 			a.Kind, a.Message, a.Since = alert.BucketRejects, o.Trouble, o.Worse
 		case o.State == "down", o.State == "ejected":
