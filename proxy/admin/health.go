@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 	"unicode"
 
 	"weir/proxy"
@@ -85,7 +86,10 @@ func (a *Admin) Ready() error {
 	return err
 }
 
-// Alerts returns an alert for a drain, and then one for each part that is degraded or not ready.
+// startupDelay is how long a part may take to become ready without an alert, as while it joins the cluster.
+const startupDelay = 15 * time.Second
+
+// Alerts returns an alert for a drain, and then one for each part that is degraded, or is not ready after the start.
 func (a *Admin) Alerts() (all []alert.Alert) {
 	if a.draining.Load() || a.isDrainRequested() {
 		all = append(all, alert.Alert{
@@ -94,7 +98,8 @@ func (a *Admin) Alerts() (all []alert.Alert) {
 	}
 	checks, _ := a.checks()
 	for _, c := range checks {
-		if c.State != stateOK {
+		isStarting := c.State == stateFailed && time.Since(a.started) < startupDelay
+		if c.State != stateOK && !isStarting {
 			all = append(all, alert.Alert{
 				Kind: alert.Degraded, Subject: c.Name, Message: c.Name + ": " + c.Reason, Cause: alert.CauseOf(c.err),
 			})

@@ -146,3 +146,13 @@ func TestOptionsIsAHealthCheck(t *testing.T) {
 		a.Drain()
 	}
 }
+
+func TestStartingPartRaisesNoAlert(t *testing.T) {
+	parts := []NamedPart{{Name: "cluster", Part: fakePart{ready: errors.New("joining")}}}
+	for age, want := range map[time.Duration]int{0: 0, startupDelay: 1} {
+		a := &Admin{conf: Config{Parts: parts}, probes: newProbes(parts), started: time.Now().Add(-age)}
+		if got := a.Alerts(); len(got) != want || a.Ready() == nil {
+			t.Errorf("after %v: alerts %v, and readiness %v", age, got, a.Ready())
+		}
+	}
+}
