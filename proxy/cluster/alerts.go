@@ -4,6 +4,8 @@ import (
 	"slices"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy/alert"
 )
 
@@ -13,6 +15,20 @@ const (
 	crashAlertDelay = 3 * time.Second
 	crashAlertTTL   = time.Hour
 )
+
+// upgradeOverlap is how far apart gossip may report that an old process has left, and that its successor has joined.
+// The successor's state replaces the notice that the old one leaves.
+const upgradeOverlap = time.Second
+
+// logCrash warns once of a member that is gone, if its notice of a leave has not arrived within the given delay. c.mu
+// must be held.
+func (c *Cluster) logCrash(m *member, waited, delay time.Duration) {
+	isCrashed := m.left && !m.graceful && waited >= delay
+	if isCrashed && !m.isCrashLogged {
+		m.isCrashLogged = true
+		c.log.Warn("node has crashed or is unreachable", zap.String("node", m.Name), zap.Stringer("address", m.gossip))
+	}
+}
 
 // Alerts reports the edges that have disappeared without leaving the cluster.
 func (c *Cluster) Alerts() []alert.Alert { return crashAlerts(c.Nodes(), time.Now()) }

@@ -29,6 +29,7 @@ type member struct {
 	meta           string
 	left           bool
 	graceful       bool // it announced its leave
+	isCrashLogged  bool
 	since          time.Time
 	rejoinAttempts int  // since it left
 	synced         bool // contacted by syncWithNext
@@ -146,6 +147,7 @@ func (c *Cluster) addMember(n *memberlist.Node, i Identity, now time.Time) (fres
 	m.Identity, m.gossip, m.meta = i, addrOf(n), string(n.Meta)
 	for name, old := range c.members.all { // stop trying to rejoin its earlier instances
 		if old.left && (old.ID == i.ID || old.gossip == m.gossip) {
+			c.logCrash(old, now.Sub(old.since), upgradeOverlap)
 			delete(c.members.all, name)
 		}
 	}
@@ -165,7 +167,10 @@ func (c *Cluster) markLeft(name string, now time.Time) (was member, again bool) 
 	}
 	m.left, m.since = true, now
 	m.graceful = c.stateOf(m, now) == stateLeaving
-	if again = len(c.members.instancesOf(m.ID)) > 0; again {
+	successors := c.members.instancesOf(m.ID)
+	again = len(successors) > 0
+	if again {
+		c.logCrash(m, now.Sub(successors[0].since), upgradeOverlap)
 		delete(c.members.all, name)
 	}
 	c.members.recount()
@@ -184,7 +189,9 @@ func (c *Cluster) pruneMembers(now time.Time) {
 			m.graceful = graceful
 			c.views.invalidate()
 		}
-		switch gone := now.Sub(m.since); {
+		gone := now.Sub(m.since)
+		c.logCrash(m, gone, crashAlertDelay)
+		switch {
 		case !m.left:
 		case gone > deadNodeTTL || m.graceful && gone > leftNodeTTL:
 			delete(c.members.all, name)
