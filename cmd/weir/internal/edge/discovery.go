@@ -26,8 +26,9 @@ type originDiscovery struct {
 	inherited      []passthrough.DiscoveredOrigin // the origins that the old process knew at an upgrade
 	inheritedUntil time.Time                      // when gossip alone starts to count
 
-	mu      sync.Mutex
-	origins []passthrough.DiscoveredOrigin
+	mu       sync.Mutex
+	origins  []passthrough.DiscoveredOrigin
+	hasFound bool // there has been an origin
 }
 
 // inheritedOriginTTL is how long the new process of a binary upgrade uses the origins that the old process discovered,
@@ -105,6 +106,7 @@ func (d *originDiscovery) refresh() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.origins = found
+	d.hasFound = d.hasFound || len(found) > 0
 }
 
 // discoveredOrigins returns one entry per service of each origin that has an agent. If an agent disappears without
@@ -141,11 +143,17 @@ func (d *originDiscovery) Status() any {
 	}{len(d.snapshot())}
 }
 
-// Ready implements proxy.Part. An edge that knows no origin yet is not ready. If it has the pass-through mode, that
-// reports it, so that /readyz?exclude=passthrough ignores the origins altogether.
+// Ready implements proxy.Part. An edge that knows no origin yet is not ready, and one whose last origin has left still
+// serves its cache. If it has the pass-through mode, that reports both, so that /readyz?exclude=passthrough ignores the
+// origins altogether.
 func (d *originDiscovery) Ready() error {
-	if !d.hasRelay && d.balancer.IsAwaitingDiscovery() {
-		return errors.New("no origin has been discovered")
+	if d.hasRelay || !d.balancer.IsAwaitingDiscovery() {
+		return nil
 	}
-	return nil
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.hasFound {
+		return proxy.DegradedError("all discovered origins have left")
+	}
+	return errors.New("no origin has been discovered")
 }

@@ -4,8 +4,12 @@ package edge
 
 import (
 	"context"
+	"errors"
 	"net/netip"
 	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"go.uber.org/zap"
 
 	"weir/passthrough"
 	"weir/proxy"
@@ -56,4 +60,16 @@ func TestDiscoverySurvivesPanic(t *testing.T) {
 	cancel()
 	proxytest.Must(t, d.Run(ctx))
 	panics.Expect("refresh")
+}
+
+// An edge whose last origin has left still has its cache.
+func TestEdgeStaysReadyWhenItsLastOriginLeaves(t *testing.T) {
+	b := passthrough.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
+	b.ExpectDiscovery()
+	for _, hasFound := range []bool{false, true} {
+		err := (&originDiscovery{balancer: b, hasFound: hasFound}).Ready()
+		if _, isDegraded := errors.AsType[proxy.DegradedError](err); err == nil || isDegraded != hasFound {
+			t.Errorf("with an earlier origin %v: %#v", hasFound, err)
+		}
+	}
 }
