@@ -340,6 +340,8 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 		b.End(err)
 		return false
 	}
+	o.fillTrace.Store(t.trace)
+	defer o.fillTrace.Store(nil)
 	t.publish(o)
 	err := originbody.CauseOf(t.ctx, b.Run(t.ctx, t.body))
 	isInterrupted := err != nil && !errors.Is(err, store.ErrAbandoned) && !errors.Is(err, store.ErrNoMemory)

@@ -9,6 +9,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
+	"weir/proxy/outcome"
 )
 
 // An object is a cached response, complete or still filling: its metadata and its body.
@@ -24,6 +25,8 @@ type object struct {
 	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.
 	mayBeUnparsed atomic.Bool
 	wasRefused    atomic.Bool // see noteRefusal
+	// fillTrace is that of the fill that has created the object, while that reads the body.
+	fillTrace atomic.Pointer[outcome.Trace]
 
 	// These are kept for an object that depends on a credential; see noteAccepted.
 	firstClient       atomic.Pointer[netip.Addr]

@@ -192,7 +192,11 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	r.IsWarming = w.isWarming()
 	r.Fetch = w.sliceFetcher(b.o, m, s)
 	if i == 0 && b.code < http.StatusBadRequest { // the splitter may hold an error back, and then wait for a stream
-		outcome.TraceOf(w.req.Context()).AwaitBody(now)
+		trace := outcome.TraceOf(w.req.Context())
+		trace.AwaitBody(now)
+		if fill := b.o.fillTrace.Load(); fill != nil {
+			trace.JoinBody(fill)
+		}
 	}
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {

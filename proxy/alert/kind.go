@@ -20,6 +20,7 @@ const (
 	AssetsSkipped    Kind = "assets_skipped"
 
 	OriginDown    Kind = "origin_down"
+	OriginSlow    Kind = "origin_slow"
 	BucketRejects Kind = "bucket_rejects"
 
 	DiskSlow        Kind = "disk_slow"

@@ -91,6 +91,7 @@ type entry struct {
 	version        uint64
 	isLive, isDASH bool
 	target         time.Duration
+	partTarget     time.Duration
 	rate           proxy.BitRate // declared by the parent, or else the highest that it declares
 	renditions     []*rendition
 	files          []uint64 // keys of Index.files

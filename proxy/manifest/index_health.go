@@ -100,6 +100,21 @@ func (x *Index) NoteGone(name string) {
 	}
 }
 
+// LiveSegmentDuration returns the duration of a segment that a live HLS playlist lists, and 0 for any other path. That
+// leaves out parts and DASH segments, whose requests an origin may hold until they exist.
+func (x *Index) LiveSegmentDuration(name string) time.Duration {
+	x.mu.Lock()
+	defer x.mu.Unlock()
+	m, listed := x.find(name)
+	if m == nil || !m.isLive {
+		return 0
+	}
+	if m.isDASH || listed.duration <= m.partTarget {
+		return 0
+	}
+	return listed.duration
+}
+
 // progressOf returns nil unless name is a live manifest. x.mu must be held.
 func (x *Index) progressOf(name string) *liveProgress {
 	if m, listed := x.find(name); m != nil && listed.rendition == nil {

@@ -88,3 +88,22 @@ func TestHealth(t *testing.T) {
 		x.NoteGone(name)
 	})
 }
+
+func TestLiveSegmentDuration(t *testing.T) {
+	x := manifest.NewIndex()
+	x.Add("/live/i.m3u8", listedUntil(0))
+	x.Add("/vod/i.m3u8", append(listedUntil(0), "#EXT-X-ENDLIST\n"...))
+	x.Add("/dash/i.mpd", fmt.Appendf(nil, mpd, `duration="4">`))
+	x.Add("/ll/i.m3u8", append(listedUntil(0), `#EXT-X-PART-INF:PART-TARGET=1
+#EXT-X-PART:DURATION=1,URI="part5.ts"
+#EXT-X-PRELOAD-HINT:TYPE=PART,URI="part6.ts"
+`...))
+	for name, want := range map[string]time.Duration{
+		"/live/1.ts": 4 * time.Second, "/ll/1.ts": 4 * time.Second,
+		"/live/i.m3u8": 0, "/vod/1.ts": 0, "/dash/1.m4s": 0, "/ll/part5.ts": 0, "/ll/part6.ts": 0, "/other/1.ts": 0,
+	} {
+		if got := x.LiveSegmentDuration(name); got != want {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+}

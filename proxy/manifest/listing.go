@@ -38,6 +38,7 @@ type listing struct {
 	version        uint64
 	isLive, isDASH bool
 	target         time.Duration
+	partTarget     time.Duration
 	rate           proxy.BitRate
 
 	position    Position
@@ -107,6 +108,7 @@ func (l *listing) readVariants(all []playlist.Variant) {
 
 func (l *listing) readSegments(h *playlist.HLS) {
 	l.isLive, l.target, l.segments = !h.Stored, h.Target, h.Segments
+	l.partTarget = h.PartTarget
 	l.position, l.hasPosition = PositionOfHLS(h)
 	l.renditions = []listedRendition{{files: map[pattern]time.Duration{}}}
 	for _, init := range h.Inits {

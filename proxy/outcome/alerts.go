@@ -37,13 +37,13 @@ func rejectionHint(c cause) hint {
 	case c.reason != OriginStatus:
 		return hint{fmt.Sprintf("the edge responds with status %d", c.status), "check the viewers' links, and the keys"}
 	case isDenial(c.status):
-		return hint{remedy: "check that it allows this edge, and the files' permissions"}
+		return hint{remedy: "the event may have ended, or else check that it allows this edge, and the files' permissions"}
 	}
-	return hint{remedy: "check the packager, which may delete segments too early"}
+	return hint{remedy: "the event may have ended, or else check the packager, which may delete segments too early"}
 }
 
-// ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail without a known cause.
-// The edge as a whole has one only if no stream accounts for it.
+// ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail or wait without a known
+// cause. The edge as a whole has one only if no stream accounts for it.
 func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []alert.Alert) {
 	for _, rec := range r.open.stalled() {
 		rec.classify()
@@ -53,6 +53,9 @@ func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []a
 	var isAccounted [numSymptoms]bool
 	findings, watched := r.symptoms.findings()
 	isAccounted[failing] = slices.ContainsFunc(watched, hasKnownCause)
+	isAccounted[late] = isAccounted[failing] || slices.ContainsFunc(findings, func(f finding) bool {
+		return f.symptom == failing
+	})
 	for _, f := range findings {
 		if f.stream == wholeEdge {
 			edge = append(edge, f)
@@ -75,6 +78,9 @@ func (r *Recorder) ViewerAlerts(hasKnownCause func(stream string) bool) (all []a
 }
 
 func (f *finding) alert() alert.Alert {
+	if f.symptom == late {
+		return f.lateAlert()
+	}
 	c := f.mainCause()
 	a := alert.Alert{Path: f.stream, Since: f.since, Reason: string(c.reason), NeedsLog: true}
 	if f.symptom == limited {

@@ -80,6 +80,7 @@ type Record struct {
 
 	// These are set by the Recorder.
 	isOpen   bool // see Recorder.Begin
+	isLate   bool // see Recorder.isLate
 	edge     string
 	result   Result
 	upstream upstream

@@ -25,6 +25,8 @@ type Config struct {
 	IsStreaming func(stream string) bool
 	// NoteGone gets the path of a manifest that the origin has not found for a player.
 	NoteGone func(path string)
+	// LiveSegmentDuration returns the duration of the segment at a path if a live playlist lists it, or else 0.
+	LiveSegmentDuration func(path string) time.Duration
 	// PlayingSince returns when v was admitted, and whether it has been served media since.
 	PlayingSince func(v *proxy.Viewer) (since time.Time, isPlaying bool)
 	// RecordSendTime gets the time for which the writes of a large HTTP response have blocked.
@@ -74,6 +76,7 @@ func (r *Recorder) Add(rec *Record) {
 	rec.edge = r.cfg.Edge
 	rec.classify()
 	if isViewer(rec.Viewer) {
+		rec.isLate = rec.result == Served && r.isLate(rec)
 		r.count(rec)
 		r.symptoms.add(rec)
 		r.reportSendTime(rec)

@@ -32,6 +32,7 @@ type symptom int
 const (
 	failing symptom = iota
 	limited
+	late // see Recorder.isLate
 	numSymptoms
 )
 
@@ -118,6 +119,9 @@ func (m *symptomMonitor) updateWatching() { m.isWatching.Store(len(m.streams)+le
 func (m *symptomMonitor) add(r *Record) {
 	switch {
 	case m.streamOf == nil:
+	case r.isLate:
+		m.countFailure(r, late)
+		m.countServed(r.Viewer)
 	case r.result == Served && r.Viewer.Protocol == "http": // a session has counted at its start
 		m.countServed(r.Viewer)
 	case r.result == Failed:
@@ -233,6 +237,9 @@ func (w *watchedStream) has(s symptom, sum *tally, now time.Time) bool {
 		return false
 	case s == limited:
 		return len(f.clients) >= minClients || f.hasSharedLimit()
+	case s == late:
+		isLasting := !w.raised[late].IsZero() || w.lateBuckets(now) >= minLateBuckets
+		return isLasting && w.raised[failing].IsZero() && float64(f.total) >= minShare*float64(sum.served)
 	}
 	return now.Sub(w.since) >= settleDelay && float64(f.total) >= minShare*float64(f.total+sum.served)
 }

@@ -63,6 +63,7 @@ type Trace struct {
 	id            [1]string // as a header value
 	parent, state []string
 	bodyAwaited   moment.Time
+	bodyWait      atomic.Int64 // the sum of the waits that have ended, in nanoseconds
 	isResponding  atomic.Bool  // AwaitBody has been called
 	writeBegan    moment.Time  // zero between writes to the client
 	writeTime     atomic.Int64 // of those that have ended, in nanoseconds
@@ -176,6 +177,17 @@ func (t *Trace) SetSupplier(name string, isPeer bool) {
 // Join records that the request waits for the fill of another one.
 func (t *Trace) Join(leader *Trace) { t.locked(func() { t.leader = leader }) }
 
+// JoinBody names the supplier of leader for a request that reads the body of its fill, and has had no other. Both may be
+// nil.
+func (t *Trace) JoinBody(leader *Trace) {
+	from := leader.upstream()
+	t.locked(func() {
+		if t.own.name == "" && t.leader == nil {
+			t.own.name, t.own.isPeer = from.name, from.isPeer
+		}
+	})
+}
+
 // Interrupt records why a live stream has ended for the client.
 func (t *Trace) Interrupt(reason proxy.Reason) { t.locked(func() { t.interrupted = reason }) }
 
@@ -190,12 +202,16 @@ func (t *Trace) AwaitBody(since time.Time) {
 	if t == nil {
 		return
 	}
-	t.bodyAwaited.Store(since)
+	awaited := t.bodyAwaited.Swap(since)
 	t.isResponding.Store(true)
-	if since.IsZero() {
-		t.writeBegan.Store(time.Now())
-	} else {
+	if !since.IsZero() {
 		t.endWrite(since)
+		return
+	}
+	now := time.Now()
+	t.writeBegan.Store(now)
+	if !awaited.IsZero() {
+		t.bodyWait.Add(int64(now.Sub(awaited)))
 	}
 }
 

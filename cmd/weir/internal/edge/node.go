@@ -429,6 +429,7 @@ func (n *Node) addOutcomes(c *Config) error {
 		Edge: n.name(), Metrics: n.Metrics, StreamOf: n.admission.StreamOf,
 		PlayingSince: n.admission.PlayingSince, RecordSendTime: n.admission.RecordSendTime,
 		IsStreaming: n.admission.IsStreaming, NoteGone: n.proxied.NoteGone,
+		LiveSegmentDuration: n.proxied.LiveSegmentDuration,
 	}
 	if c.access.File != "" {
 		l, err := access.New(*c.access, os.Stdout, n.log)
