@@ -190,3 +190,11 @@ func keepOpen(ctx context.Context, feeds *live.Registry, key live.StreamKey, use
 		release()
 	}
 }
+
+// stallError describes an input that is open, and sends nothing.
+func (in *input) stallError() error {
+	if in.offer.id != 0 {
+		return errSilent
+	}
+	return errStalled
+}

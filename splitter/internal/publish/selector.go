@@ -30,6 +30,7 @@ var (
 	errGaveUp       = errors.New("no input came back")
 	errDisconnected = errors.New("the input has disconnected")
 	errStalled      = errors.New("the input has stalled")
+	errSilent       = errors.New("the encoder has stalled: it is connected, but sends no media")
 )
 
 // A ranking provides the inputs of a selector: the publishers and the fallback of a path, or the members of a ladder.
@@ -311,10 +312,10 @@ func (s *selector) reportMedia(in *input, now time.Time) {
 	isSilent := !in.isDelivering(now) && now.Sub(in.Any) > s.hub.cfg.Timeout
 	switch wasSilent := !s.awaySince.IsZero(); {
 	case isSilent && wasSilent:
-		s.reportFailure(now)
+		s.reportFailure(now, in.stallError())
 	case isSilent:
 		s.awaySince = now
-		s.feed.Progress.Interrupted("", errStalled)
+		s.feed.Progress.Interrupted("", in.stallError())
 	case wasSilent:
 		s.awaySince = time.Time{}
 		s.feed.Progress.Delivering(in.name())
@@ -360,16 +361,15 @@ func (s *selector) checkAway(now time.Time) error {
 	if isHopeless || now.Sub(s.awaySince) >= s.hub.cfg.ReconnectTimeout {
 		return errGaveUp
 	}
-	if !s.feed.IsOver() {
-		s.reportFailure(now)
-	}
+	s.reportFailure(now, s.absent)
 	return nil
 }
 
-// reportFailure makes the stream count as failed, once the feed has been away for Config.Timeout.
-func (s *selector) reportFailure(now time.Time) {
-	if now.Sub(s.awaySince) >= s.hub.cfg.Timeout && s.feed.Progress.Status().State != stream.Failed {
-		s.feed.Progress.Interrupted(stream.NoMedia, s.absent)
+// reportFailure makes the stream count as failed, once the feed has been away for Config.Timeout and is not over.
+func (s *selector) reportFailure(now time.Time, cause error) {
+	isDue := now.Sub(s.awaySince) >= s.hub.cfg.Timeout && !s.feed.IsOver()
+	if isDue && s.feed.Progress.Status().State != stream.Failed {
+		s.feed.Progress.Interrupted(stream.NoMedia, cause)
 	}
 }
 
