@@ -3,6 +3,7 @@ package splitter_test
 import (
 	"context"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/stream"
+	"weir/proxy/wire"
 )
 
 // Two encoders end their events. A third one breaks off, while the end of the second is still announced.
@@ -51,6 +53,42 @@ func TestEveryEdgeKnowsThatAnEventIsOver(t *testing.T) {
 			}
 		}
 	})
+}
+
+// One edge pulls from the origin, and the other from that edge. The origin ends the stream, or dies.
+func TestEveryEdgeKnowsThatAnOriginHasEndedAnEvent(t *testing.T) {
+	for _, isOver := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newSimCluster(t, 0)
+			var hasEnded atomic.Bool
+			c.origin.override = func(req *wire.Request) []byte {
+				if !hasEnded.Load() {
+					return nil
+				}
+				return []byte("RTSP/1.0 404 Not Found\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n\r\n")
+			}
+			edges := []*simEdge{c.add("a"), c.add("b")}
+			for _, e := range edges {
+				e.watch(t, "/cam")
+			}
+			<-time.After(5 * time.Second)
+			c.update(func() {
+				hasEnded.Store(isOver)
+				c.isCameraDown = !isOver
+				for _, conn := range c.cameraConns {
+					conn.Close()
+				}
+			})
+			for _, wait := range []time.Duration{time.Second, 19 * time.Second} {
+				<-time.After(wait)
+				for _, e := range edges {
+					if state := e.Running()[0].Status.State; (state == stream.Idle) != isOver {
+						t.Errorf("at %s, the stream is %s; want over %v", e.name, state, isOver)
+					}
+				}
+			}
+		})
+	}
 }
 
 func TestNewProcessKnowsThatAnInheritedEventIsOver(t *testing.T) {

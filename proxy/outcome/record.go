@@ -60,6 +60,10 @@ type AdmissionError string
 // Error returns the cause of the refusal.
 func (e AdmissionError) Error() string { return string(e) }
 
+// ErrEventOver is the cause of a refusal after the end of an event, which is no failure. It is the counterpart of
+// stream.EventOverHeader for all protocols.
+var ErrEventOver = errors.New("the stream has ended")
+
 // A Record describes a request or a session.
 type Record struct {
 	Start    time.Time
@@ -131,7 +135,7 @@ func (r *Record) sendTime() time.Duration {
 }
 
 func (r *Record) resultOfReason() Result {
-	if r.isOver {
+	if r.isOver || (r.Refusal != nil && errors.Is(r.Refusal, ErrEventOver)) {
 		return Canceled
 	}
 	if r.isAtLimit() {

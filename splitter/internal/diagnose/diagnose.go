@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/flow"
@@ -33,6 +34,9 @@ func diagnose(f *live.Feed, m *sdp.Media) *proxy.Refusal {
 	lastMedia, lastVideo := f.LastMedia()
 	name := trackName(m)
 	switch {
+	case f.IsOver():
+		cause := outcome.ErrEventOver
+		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Detail: cause.Error(), Err: cause}
 	case f.State() != live.Up:
 		return refusal(proxy.OriginDown, time.Second,
 			cmp.Or(f.Progress.Status().Reason.Description(), "the source is disconnected"))

@@ -228,7 +228,14 @@ func (f *Feed) MarkAway() {
 	}
 }
 
-// SetOver records whether the feed's last encoder has ended the stream on purpose.
+// CanEnd reports whether the stream is over when its origin no longer has it. A configured source, a channel and a
+// member of a ladder are expected to run.
+func (f *Feed) CanEnd() bool {
+	return f.Asset == "" && !f.reg.IsSource(f.Path) && len(f.reg.LaddersOf(f.Path)) == 0
+}
+
+// SetOver records whether the stream is over: its last encoder has ended it on purpose, or the origin that has served
+// it still responds, and has ended it or lacks it.
 func (f *Feed) SetOver(isOver bool) { f.isOver.Store(isOver) }
 
 // IsOver returns what SetOver has recorded. Viewers still wait for another encoder, but that is no outage.

@@ -128,3 +128,6 @@ func (k StreamKey) RedactedQuery() string {
 	}
 	return strings.Join(params, "&")
 }
+
+// EndKey returns the key under which an edge announces that the stream is over.
+func (k StreamKey) EndKey() string { return "ended:" + k.ID() }

@@ -96,6 +96,9 @@ func (f *Feed) TraceExit(t *outcome.Trace, isSlow bool) {
 		t.Interrupt(outcome.SlowClient)
 		return
 	}
+	if f.IsOver() {
+		return
+	}
 	switch f.Progress.Status().Reason {
 	case stream.Unreachable, stream.NoMedia, stream.AuthFailed:
 		t.Interrupt(outcome.Truncated)

@@ -70,7 +70,9 @@ func (f *Feed) running() stream.ActiveStream {
 		Key: stream.Key{Path: f.Path, Query: f.RedactedQuery()}, Status: f.Progress.Status(), Stats: f.Stats,
 		IsResponse: f.IsResponse(),
 	}
-	if f.IsOpen() {
+	if f.IsOver() {
+		r.Status.State, r.Status.Reason = stream.Idle, ""
+	} else if f.IsOpen() {
 		r.Problem, _ = f.problems()
 	}
 	f.mu.Lock()

@@ -46,7 +46,7 @@ func (m *monitor) close() {
 		return
 	}
 	if m.hasEnded() {
-		time.AfterFunc(endTTL, m.hub.directory.Announce(endKey(m.input.StreamKey), 0))
+		time.AfterFunc(endTTL, m.hub.directory.Announce(m.input.EndKey(), 0))
 	}
 	m.withdraw()
 }

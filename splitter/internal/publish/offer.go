@@ -54,14 +54,11 @@ func announcementKey(path string, role stream.Role) string { return string(role)
 // endTTL is how long an edge announces that an encoder has ended its stream on purpose.
 const endTTL = 10 * gossipDelay
 
-// endKey returns the key of that announcement for a publisher's input. Older edges neither send nor read it.
-func endKey(input live.StreamKey) string { return "ended:" + input.ID() }
-
 // hasEnded reports whether the encoder behind a lost input is known to have ended its stream on purpose.
 func (h *Hub) hasEnded(in *input) bool {
 	switch {
 	case in.offer.edge != "":
-		return len(h.directory.Holders(endKey(in.key))) > 0
+		return len(h.directory.Holders(in.key.EndKey())) > 0
 	case in.isMember():
 		member := h.Feeds.Active(in.key)
 		return member != nil && member.IsOver()

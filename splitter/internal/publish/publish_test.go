@@ -339,6 +339,34 @@ func TestDeliberateEndIsNoFailure(t *testing.T) {
 	}
 }
 
+func TestSilentEncoderIsStalledAndNotMissing(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		e := n.publish("/live/a", 'p')
+		v := n.watch("/live/a")
+		wait(time.Second)
+		e.freeze()
+		wait(reconnect - time.Second)
+		status := v.feed.Progress.Status()
+		if status.State != stream.Failed || !strings.Contains(status.LastError, "the encoder has stalled") {
+			t.Errorf("the stream is %s: %s", status.Label(), status.LastError)
+		}
+	})
+}
+
+func TestFallbackAtOriginPassesItsEndOn(t *testing.T) {
+	withNode(t, func(t *testing.T, n *node) {
+		v := n.watch("/live/origin")
+		pulled := n.Feeds.Active(live.InputKey("/live/origin", "fallback"))
+		for _, isOver := range []bool{true, false} {
+			pulled.SetOver(isOver)
+			wait(2 * time.Second)
+			if v.feed.IsOver() != isOver {
+				t.Errorf("the event is over: %v, want %v", v.feed.IsOver(), isOver)
+			}
+		}
+	})
+}
+
 func TestReconnectReplacesOnlyASilentConnection(t *testing.T) {
 	withNode(t, func(t *testing.T, n *node) {
 		first := n.publish("/live/a", '1')

@@ -159,9 +159,7 @@ func (s *selector) step(now time.Time) error {
 	if c := s.current; c != nil && c.feed != s.relay.from {
 		s.lose()
 	}
-	if s.current == nil && s.previous != nil && s.hub.hasEnded(s.previous) { // gossip arrives after the disconnect
-		s.feed.SetOver(true)
-	}
+	s.checkEnd()
 	next, mismatch := s.choose(now)
 	if next != nil && next != s.next {
 		next.awaitKeyframe(now)
@@ -181,6 +179,22 @@ func (s *selector) step(now time.Time) error {
 	}
 	s.reportMedia(s.current, now)
 	return nil
+}
+
+// checkEnd passes the end of an event on from the last input to the feed. Gossip about it arrives after the disconnect,
+// and the pull from an origin may revise its decision.
+func (s *selector) checkEnd() {
+	last := cmp.Or(s.current, s.previous)
+	switch {
+	case last == nil:
+		return
+	case last.key == fallbackKey(s.feed.Path):
+		if pulled := s.hub.Feeds.Active(last.key); pulled != nil {
+			s.feed.SetOver(pulled.IsOver())
+		}
+	case s.current == nil && s.hub.hasEnded(last):
+		s.feed.SetOver(true)
+	}
 }
 
 // choose returns the input to switch to, or nil to stay. If only inputs with other tracks qualify, it returns the best

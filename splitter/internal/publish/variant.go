@@ -58,6 +58,7 @@ func (h *Hub) pullVariant(ctx context.Context, f *live.Feed) error {
 		previous()
 		ours := out.Arrivals()
 		f.ObserveMedia(ours.Any, ours.Video)
+		f.SetOver(whole.IsOver())
 		if title := whole.Flow.Title(); title != out.Title() {
 			out.SetTitle(title)
 		}

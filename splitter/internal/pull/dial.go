@@ -282,6 +282,9 @@ func (s *upstreamSession) open(ctx context.Context) error {
 	began := time.Now()
 	err = s.forViewers(s.describe(bounded))
 	outcome.CountAnswer(ctx, s.link, s.answerOf(err), began)
+	if ctx.Err() == nil {
+		s.sup.end.noteResponse(s, err)
+	}
 	if err == nil {
 		endLogin(true)
 		return nil

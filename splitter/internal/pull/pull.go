@@ -71,6 +71,7 @@ var errGaveUp = errors.New("the source did not come back")
 func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 	p := u.newSupervisor(f)
 	defer p.closeCurrent()
+	defer p.end.close()
 	conn, err := p.open(ctx)
 	if err != nil {
 		return err
@@ -95,12 +96,27 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 			f.Log.Info("leaving the backup", fields...)
 		case errors.Is(err, errReleased):
 			f.Log.Info("source disconnected", fields...)
+		case f.CanEnd():
+			p.unloggedLoss = fields
 		default:
 			f.Log.Warn("source disconnected", fields...)
 		}
 		conn = p.reconnect(ctx)
 	}
 	return errGaveUp
+}
+
+// logLoss logs the loss of a stream that may have ended, once a redial has shown whether it has.
+func (p *reconnectSupervisor) logLoss(isOver bool) {
+	switch {
+	case p.unloggedLoss == nil:
+		return
+	case isOver:
+		p.feed.Log.Info("stream ended at the origin", p.unloggedLoss...)
+	default:
+		p.feed.Log.Warn("source disconnected", p.unloggedLoss...)
+	}
+	p.unloggedLoss = nil
 }
 
 // A reconnectSupervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
@@ -125,6 +141,8 @@ type reconnectSupervisor struct {
 	mismatchedAt time.Time // when mismatched last grew
 	mismatch     error     // describes the last of them
 	outage       reconnectState
+	end          endDetector
+	unloggedLoss []zap.Field // see logLoss
 	move         moveState
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
@@ -134,6 +152,7 @@ type reconnectSupervisor struct {
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
 	p := &reconnectSupervisor{Puller: u, feed: f, exclusive: map[string]time.Time{}}
+	p.end.feed = f
 	p.stall.Paced = p.mayUseRTMP() // at SRS, a stall is the only sign that the encoder has left
 	return p
 }
@@ -222,6 +241,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 
 func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
+	p.end.reset(conn)
 	p.changedTracks.Remove(p.feed.StreamKey)
 	origin, _ := conn.backup()
 	p.feed.NoteAccepted(conn.acceptedUntil)
@@ -292,8 +312,10 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 		p.tried, p.timedOut, p.hasHadMedia = nil, nil, true
 	}
 	p.outage.cause = err
-	var reason stream.FailureReason // after a mere disconnect, the first redial decides
-	if !p.outage.hadMedia || errors.Is(err, live.ErrNoMedia) {
+	p.end.noteLoss(conn, err, wasStable)
+	var reason stream.FailureReason // after a mere disconnect, or what may be an event's end, the first redial decides
+	mayBeOver := wasStable && p.feed.CanEnd()
+	if !p.outage.hadMedia || (errors.Is(err, live.ErrNoMedia) && !mayBeOver) {
 		reason = stream.NoMedia
 	}
 	p.reportInterruption(reason, err)
@@ -301,9 +323,11 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	return nil, err
 }
 
-// reportInterruption reports an error to the stream's state. The stream does not fail while a failover may still help.
+// reportInterruption reports an error to the stream's state. The stream does not fail if it is over, or while a
+// failover may still help.
 func (p *reconnectSupervisor) reportInterruption(reason stream.FailureReason, err error) {
-	if reason != "" && p.outage.tries < urgentTries && p.hasAlternative(p.outage.origin) {
+	mayFailOver := reason != "" && p.outage.tries < urgentTries && p.hasAlternative(p.outage.origin)
+	if mayFailOver || p.feed.IsOver() {
 		reason = ""
 	}
 	p.feed.Progress.Interrupted(reason, err)

@@ -37,6 +37,7 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	}
 	p.isRedialing = p.hasHadMedia
 	defer func() { p.isRedialing = false }()
+	defer func() { p.logLoss(p.feed.IsOver()) }()
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.ReconnectTimeout)
 	if soon := time.Now().Add(min(p.cfg.ReconnectTimeout, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
@@ -53,7 +54,8 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 		}
 		if !proxy.Sleep(ctx,
 			backoff(p.outage.tries, queued, time.Since(lost), max(p.cfg.ReconnectTimeout/2, maxRedialInterval))) {
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) && p.feed.Progress.Status().State != stream.Failed {
+			isExplained := p.feed.IsOver() || p.feed.Progress.Status().State == stream.Failed
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) && !isExplained {
 				p.feed.Progress.Interrupted(live.ReasonOf(p.outage.cause), p.outage.cause)
 			}
 			return nil
@@ -62,6 +64,10 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 		credential := p.feed.Credential()
 		conn, err := p.redial(ctx)
 		p.feed.NoteFailure(credential, err)
+		if err != nil && ctx.Err() == nil {
+			p.end.noteRedial(err, proxy.OriginsOf(p.feed.Upstream).Gone)
+		}
+		p.logLoss(p.feed.IsOver())
 		switch {
 		case err == nil:
 			p.feed.Log.Info("source reconnected", zap.String("origin", conn.link.Origin),

@@ -156,6 +156,9 @@ func (s *upstreamSession) observeTracks() {
 		s.isLive = true
 		s.sup.feed.Progress.Delivering(s.link.Origin)
 	}
+	if s.isPeer() {
+		s.sup.end.followPeer(last)
+	}
 	s.sup.feed.AllowBursts(s.allowsBursts())
 	s.sup.feed.ObserveMedia(last, video)
 }

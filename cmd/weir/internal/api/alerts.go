@@ -106,9 +106,7 @@ func (s *Server) streamAlerts() (all []Alert) {
 		streams[stream.Key{Path: path}] = stream.ActiveStream{Status: status}
 	}
 	for _, r := range s.running() {
-		if !s.hasEnded(r) {
-			streams[r.Key] = r
-		}
+		streams[r.Key] = r
 	}
 	hasFailed := func(path string) bool { return streams[stream.Key{Path: path}].Status.State == stream.Failed }
 	add := func(k stream.Key, status stream.Status, problem string) {
@@ -135,15 +133,6 @@ func (s *Server) streamAlerts() (all []Alert) {
 		all = append(all, mergeAlerts(cause.server, alerts))
 	}
 	return all
-}
-
-// hasEnded reports whether the origin no longer has a stream that is no source, as after an event.
-func (s *Server) hasEnded(r stream.ActiveStream) bool {
-	if r.Status.Reason != stream.NotFound {
-		return false
-	}
-	ladder, _ := s.ladderOf(r.Path)
-	return ladder == "" && s.cfg.Balancer.SourceTarget(r.Path) == "" && !slices.Contains(s.channels, r.Path)
 }
 
 // maxSeparateAlerts is how many streams get an alert each if their viewers suffer for one reason.
@@ -173,7 +162,8 @@ func (s *Server) viewerSymptoms(proxied map[string]proxiedStream, isExplained fu
 		if p.isFrozen() && !isExplained(path) && !slices.ContainsFunc(all, isListed) {
 			all = append(all, Alert{
 				Kind: alert.ViewersFailing, Path: path, Reason: "frozen", Since: p.FrozenSince, NeedsLog: true,
-				Message: "viewers fail: the playlist has stopped advancing; check the encoder, and the origin's disk",
+				Message: "viewers fail: the playlist has stopped advancing; the event may have ended, or else check the " +
+					"encoder, and the origin's disk",
 			})
 		}
 	}

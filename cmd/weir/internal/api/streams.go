@@ -64,9 +64,6 @@ func (s *Server) newCatalog() streamCatalog {
 	}
 	others := slices.Concat(s.channels, c.ladders)
 	for _, r := range s.running() {
-		if s.hasEnded(r) {
-			r.Status.State, r.Status.Reason = stream.Idle, ""
-		}
 		c.running[r.String()] = r
 		others = append(others, r.String())
 	}
