@@ -58,6 +58,17 @@ tests:
       - {series: 'weir_passthrough_origin_up{instance="a",origin="dead:554",source=""}', values: '0x20'}
       - {series: 'weir_passthrough_origin_up{instance="a",origin="half:554",source=""}', values: '0x20'}
       - {series: 'weir_passthrough_origin_up{instance="b",origin="half:554",source=""}', values: '1x20'}
+      - {series: 'weir_passthrough_origin_maintenance{instance="a",origin="dead:554",source=""}', values: '0x20'}
+      - {series: 'weir_passthrough_origin_maintenance{instance="b",origin="dead:554",source=""}', values: '1x20'}
+      - {series: 'weir_passthrough_origin_up{instance="a",origin="drained:554",source=""}', values: '0x20'}
+      - {series: 'weir_passthrough_origin_maintenance{instance="a",origin="drained:554",source=""}', values: '1x20'}
+      - {series: 'stream:must_run{stream="/runs"}', values: '1x20'}
+      - {series: 'stream:must_run{stream="/stalls"}', values: '1x20'}
+      - {series: 'stream:must_run{stream="/never"}', values: '1x20'}
+      - {series: 'weir_splitter_stream_received_bytes_total{instance="a",stream="/runs"}', values: '9x20'}
+      - {series: 'weir_splitter_stream_received_bytes_total{instance="b",stream="/runs"}', values: '0+9x20'}
+      - {series: 'weir_splitter_stream_received_bytes_total{instance="a",stream="/stalls"}', values: '9x20'}
+      - {series: 'weir_splitter_stream_received_bytes_total{instance="a",stream="/event"}', values: '9x20'}
       - {series: 'weir_admin_ready{instance="a"}', values: '0x20'}
       - {series: 'weir_front_certificate_expiry_timestamp_seconds{instance="a"}', values: '600000x20'}
       - {series: 'weir_front_certificate_expiry_timestamp_seconds{instance="b"}', values: '700000x20'}
@@ -78,12 +89,14 @@ tests:
       - {series: 'weir_alerts_by_kind{instance="a",kind="disk_slow"}', values: '1x20'}
       - {series: 'weir_alerts_by_kind{instance="b",kind="draining"}', values: '1x20'}
     promql_expr_test:
-      - expr: count by (alertname, source, origin, instance) (ALERTS{alertstate="firing"})
+      - expr: count by (alertname, source, origin, instance, stream) (ALERTS{alertstate="firing"})
         eval_time: 15m
         exp_samples:
           - {labels: '{alertname="CameraDown",source="/cam/7",origin="cam7:554"}', value: 1}
           - {labels: '{alertname="CameraRefusesPassword",source="/cam/8",origin="cam8:554"}', value: 1}
           - {labels: '{alertname="OriginDown",origin="dead:554"}', value: 1}
+          - {labels: '{alertname="StreamStopped",stream="/stalls"}', value: 1}
+          - {labels: '{alertname="StreamStopped",stream="/never"}', value: 1}
           - {labels: '{alertname="EdgeUnready",instance="a"}', value: 1}
           - {labels: '{alertname="CertificateEnds",instance="a"}', value: 1}
           - {labels: '{alertname="CacheDiskFails",instance="a"}', value: 1}

@@ -32,6 +32,7 @@ encoders='^Test(EnhancedRTMP|OBS|FFmpegWHIP)'
 figures='^TestWebRTCFigures$'
 long='^TestLongPlayback'
 past='ThePast$'
+prometheus='^TestPrometheusRules$'
 releases='MixedCluster|ReadsOlder|FromRelease|ProgramsBuild'
 webrtc='^TestClients'
 
@@ -46,7 +47,7 @@ run() { go test -tags e2e -vet=off -count 1 -v -p 1 -timeout 2h "$@"; }
 
 # strict PACKAGE FLAG... runs one test at a time, as wall-clock limits require.
 strict() {
-	local own="$abr|$differential|$encoders|$figures|$long|$past|$releases|$webrtc"
+	local own="$abr|$differential|$encoders|$figures|$long|$past|$prometheus|$releases|$webrtc"
 	run -parallel 1 -skip "$own|^Test(Helper|BaselineServer)Process$" "$e2e/$1" -args -strict -releases "${@:2}"
 }
 
@@ -150,6 +151,8 @@ part_portable() {
 	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
 		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
 }
+
+part_prometheus() { run -parallel 5 -run "$prometheus" $e2e/cluster -args -prometheus; }
 
 # This repeats tier 2, so it is not verbose: the tests of other parts are skipped. The same tests run alone there.
 part_race() {

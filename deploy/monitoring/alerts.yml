@@ -22,6 +22,15 @@ groups:
         annotations:
           summary: "Origin {{ $labels.origin }} is down"
           description: "Viewers are served from the other origins and the cache. Run weir origins on an edge to see the reason."
+      # An encoder that gives up looks like the end of an event. Name each stream that must always run like this:
+      # - {record: "stream:must_run", expr: "vector(1)", labels: {stream: /live/main}}
+      - alert: StreamStopped
+        expr: stream:must_run unless on (stream) rate(weir_splitter_stream_received_bytes_total[2m]) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Stream {{ $labels.stream }} has stopped"
+          description: "No edge receives media for it. Check its encoder."
       - alert: EdgeGone
         expr: up{job="weir"} == 0
         for: 1m
