@@ -328,3 +328,42 @@ func replace(t *testing.T, file string, oldnew ...string) {
 		t.Fatal(err)
 	}
 }
+
+// The edge of the production guide passes all checks of the HAProxy file that the guide links, and serves through it.
+func TestProductionGuideBehindHAProxy(t *testing.T) {
+	t.Parallel()
+	proxytest.Need(t, "haproxy", "haproxy")
+	proxytest.Must(t, build())
+	guide, err := os.ReadFile("../docs/guides/production.md")
+	proxytest.Must(t, err)
+	_, settings, _ := strings.Cut(string(guide), "```yaml\n")
+	settings, _, _ = strings.Cut(settings, "```")
+	origin := edgetest.Origin(t, origintest.Options{HTTP: "127.0.0.1:0"})
+	token := proxytest.File(t, "token", []byte("an-admin-token-of-32-characters!"))
+	settings = strings.NewReplacer("http://10.0.0.1", origin.HTTPURL()+","+origin.URL(), "10.0.0.5", "127.0.0.1",
+		"file:admin.token", "file:"+token, "${file:metrics.token}", "a-metrics-token-of-32-characters").Replace(settings)
+	e := &edge{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), admin: proxytest.ClosedAddr(t)}
+	e.Process = proxytest.Start(t, exec.Command(binary, "-config", proxytest.File(t, "weir.yaml", []byte(settings)),
+		"-rtsp", e.rtsp, "-http", e.http, "-admin", e.admin, "-admission.shed-cpu", "0"))
+	t.Cleanup(e.Kill) // its drain delay is long
+	proxytest.WaitFor(t, "edge listens", func() bool { return !isRefusing(e.http) })
+
+	shipped, err := os.ReadFile("haproxy/haproxy.cfg")
+	proxytest.Must(t, err)
+	s := &balancedEdges{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t)}
+	dead := proxytest.ClosedAddr(t)
+	config := strings.NewReplacer("10.0.0.11:8554", e.rtsp, "10.0.0.11:8080", e.http, "10.0.0.12:8554", dead,
+		"10.0.0.12:8080", dead, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http).Replace(string(shipped))
+	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", proxytest.File(t, "cfg", []byte(config))))
+	t.Cleanup(s.balancer.Kill)
+	proxytest.WaitFor(t, "all checks have run", func() bool {
+		return strings.Count(s.balancer.Output(), "/edge2 is DOWN") >= 4
+	})
+	s.checkHTTP(t)
+	viewers := &viewerGroup{url: "rtsp://" + s.rtsp + "/live/clock"}
+	viewers.join(t)
+	viewers.waitForPackets(t)
+	if out := s.balancer.Output(); strings.Contains(out, "/edge1 is DOWN") {
+		t.Errorf("the edge fails a check:\n%s", out)
+	}
+}
