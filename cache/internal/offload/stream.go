@@ -173,7 +173,7 @@ func (s *stream) explain(causes []trait) string {
 	isUnnamed := slices.ContainsFunc(causes, func(t trait) bool { return t.name == "" })
 	canDeclare := len(values) > len(s.declared) && !isUnnamed
 	if !canDeclare || !s.isSameMedia() || s.directive == "no-store" {
-		return text + "; see docs/reference/origins.md for the settings of each origin"
+		return text + "; see docs/reference/credentials.md for the settings of each origin"
 	}
 	path := strings.NewReplacer("'", "%27", "*", "%2A").Replace((&url.URL{Path: s.path}).EscapedPath())
 	return fmt.Sprintf("%s; -rule '%s#credential=%s' shares it among the viewers that the origin accepts, which "+
