@@ -18,6 +18,7 @@ import (
 
 	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/cmdline"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/passthrough"
@@ -57,18 +58,18 @@ func markdownCode(text string) string {
 
 func flagsPage() string {
 	var b strings.Builder
-	fmt.Fprint(&b, "# Flags\n\nMost setups need only a few of these:\n\n```text\n"+commonFlags+"```\n\n"+
+	fmt.Fprint(&b, "# Flags\n\nMost setups need only a few of these:\n\n```text\n"+cmdline.CommonFlags+"```\n\n"+
 		"Every flag can also be set in the environment or in a [configuration file](configuration.md).\n"+
 		"`weir help NAME` explains one flag, group or command.\n")
 	flags := edge.NewConfig("weir").Flags
-	for _, g := range flagGroups {
+	for _, g := range cmdline.FlagGroups {
 		var of []*flag.Flag
 		flags.VisitAll(func(f *flag.Flag) {
-			if g.has(f.Name) {
+			if g.Has(f.Name) {
 				of = append(of, f)
 			}
 		})
-		flagTable(&b, g.title, of)
+		flagTable(&b, g.Title, of)
 	}
 	var own []*flag.Flag
 	agent.NewConfig().Flags.VisitAll(func(f *flag.Flag) {

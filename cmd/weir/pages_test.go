@@ -12,6 +12,7 @@ import (
 
 	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/cmdline"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
@@ -143,8 +144,8 @@ func TestGuidesAreShort(t *testing.T) {
 func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	t.Parallel()
 	prefixes := []string{"vod"}
-	for _, g := range flagGroups {
-		prefixes = append(prefixes, g.prefixes...)
+	for _, g := range cmdline.FlagGroups {
+		prefixes = append(prefixes, g.Prefixes...)
 	}
 	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z][a-z0-9-]*)`)
 	edgeFlags, agentFlags := edge.NewConfig("weir").Flags, agent.NewConfig().Flags

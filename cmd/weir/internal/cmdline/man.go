@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"context"
@@ -16,15 +16,15 @@ func manCommand(_ context.Context, in cli.CommandInvocation) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(in.Stdout, manPage(allHelp()))
+	_, err = io.WriteString(in.Stdout, manPage(allHelp(), in.Version))
 	return err
 }
 
 // manPage renders the help of all commands with the macros of man(7).
-func manPage(all []cli.CommandHelp) string {
+func manPage(all []cli.CommandHelp, version string) string {
 	edge := all[0]
 	var b strings.Builder
-	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", escapeRoff(programVersion()))
+	fmt.Fprintf(&b, ".TH WEIR 1 \"\" \"weir %s\" \"User Commands\"\n.ad l\n.nh\n", escapeRoff(version))
 	b.WriteString(".SH NAME\nweir \\- streaming proxy between viewers and origin servers\n.SH SYNOPSIS\n")
 	for _, m := range all {
 		fmt.Fprintf(&b, ".B %s\n.br\n", escapeRoff(m.Synopsis))

@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"cmp"
@@ -9,12 +9,9 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// version is set for releases with -ldflags "-X main.version=…".
-var version string
-
 // programVersion returns the version from the linker or else, as after go install, the tag or pseudo-version that Go
 // recorded.
-func programVersion() string {
+func programVersion(version string) string {
 	recorded := ""
 	if info, ok := debug.ReadBuildInfo(); ok && info.Main.Version != "(devel)" {
 		recorded = info.Main.Version

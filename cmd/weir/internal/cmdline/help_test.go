@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"bytes"
@@ -21,7 +21,7 @@ func TestOverview(t *testing.T) {
 		}
 	}
 	fs := edge.NewConfig("weir").Flags
-	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z0-9.-]*)`).FindAllStringSubmatch(commonFlags, -1) {
+	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z0-9.-]*)`).FindAllStringSubmatch(CommonFlags, -1) {
 		if cli.Lookup(fs, m[1]) == nil {
 			t.Errorf("unknown flag -%s", m[1])
 		}
@@ -46,8 +46,8 @@ func TestHelpSortsFlagsByCurrentName(t *testing.T) {
 func TestEachFlagIsInOneGroup(t *testing.T) {
 	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
 		in := 0
-		for _, g := range flagGroups {
-			if g.has(f.Name) {
+		for _, g := range FlagGroups {
+			if g.Has(f.Name) {
 				in++
 			}
 		}

@@ -1,4 +1,4 @@
-package main
+package cmdline
 
 import (
 	"context"
@@ -19,8 +19,8 @@ const overviewUsage = `Usage: weir [flags]      run an edge: weir -source /cam=r
        weir COMMAND [flags]
 `
 
-// commonFlags lists the flags that most users need. It opens weir -h and the flag reference.
-const commonFlags = `Inputs   -m3u /tv=URL               an IPTV channel list
+// CommonFlags lists the flags that most users need. It opens weir -h and the flag reference.
+const CommonFlags = `Inputs   -m3u /tv=URL               an IPTV channel list
          -origin URL                an RTSP, RTMP or HTTP server; repeatable
          -publish /live/            let encoders publish below this path
          -source /cam=URL           a camera or another live stream
@@ -48,21 +48,22 @@ Health   /.well-known/weir/readyz   for load balancers, on the HTTP port
 
 // overview returns the output of weir -h.
 func overview() string {
-	text := overviewUsage + "\n" + commonFlags + "\nCommands:\n"
+	text := overviewUsage + "\n" + CommonFlags + "\nCommands:\n"
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
 		text += fmt.Sprintf("  %-12s%s\n", name, commands()[name].summary)
 	}
 	return text + "\nweir -h all lists every flag, and weir -h cache those of one group.\n"
 }
 
-// A flagGroup is a section of the help. A flag belongs to it if the part of its name before the first dot is in
-// prefixes.
-type flagGroup struct {
-	name, title string
-	prefixes    []string
+// A FlagGroup is a section of the help. A flag belongs to it if the part of its name before the first dot is in
+// Prefixes.
+type FlagGroup struct {
+	Name, Title string
+	Prefixes    []string
 }
 
-var flagGroups = []flagGroup{
+// FlagGroups lists the sections of the help.
+var FlagGroups = []FlagGroup{
 	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish", "abr", "timeshift"}},
 	{"front", "Listeners and TLS", append(listenerNames(), "tls", "front")},
 	{"origin", "Origins", []string{"origin"}},
@@ -81,10 +82,10 @@ func listenerNames() []string {
 	return names
 }
 
-// has reports whether the flag belongs to g.
-func (g flagGroup) has(flag string) bool {
+// Has reports whether the flag belongs to g.
+func (g FlagGroup) Has(flag string) bool {
 	first, _, _ := strings.Cut(flag, ".")
-	return slices.Contains(g.prefixes, first)
+	return slices.Contains(g.Prefixes, first)
 }
 
 // helpCommand runs weir help, whose topic is a command, a flag group or a flag.
@@ -128,11 +129,11 @@ func printTopic(w io.Writer, h cli.HelpRequestError) error {
 		return nil
 	}
 	found := false
-	for _, g := range flagGroups {
-		if h.Topic == "all" || h.Topic == g.name || slices.Contains(g.prefixes, h.Topic) {
-			fmt.Fprintf(w, "%s\n\n", g.title)
+	for _, g := range FlagGroups {
+		if h.Topic == "all" || h.Topic == g.Name || slices.Contains(g.Prefixes, h.Topic) {
+			fmt.Fprintf(w, "%s\n\n", g.Title)
 			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool {
-				return !g.has(o.Released)
+				return !g.Has(o.Released)
 			}))
 			found = true
 		}
@@ -141,8 +142,8 @@ func printTopic(w io.Writer, h cli.HelpRequestError) error {
 		return nil
 	}
 	known := slices.Collect(maps.Keys(commands()))
-	for _, g := range flagGroups {
-		known = append(known, g.name)
+	for _, g := range FlagGroups {
+		known = append(known, g.Name)
 	}
 	for _, o := range h.AllSpellings() {
 		known = append(known, o.Name)
