@@ -42,7 +42,8 @@ func TestCommandsOfManual(t *testing.T) {
 	}
 	for _, file := range pages {
 		page := readText(t, file)
-		if !strings.Contains(page, "```sh\n") {
+		isCustomBuild := filepath.Base(file) == "custom-mode.md" // TestCustomMode follows it
+		if !strings.Contains(page, "```sh\n") || isCustomBuild {
 			continue
 		}
 		name := strings.TrimPrefix(strings.TrimPrefix(file, harness.RepoPath(".")+"/"), "docs/")

@@ -80,6 +80,7 @@ var floorPlan = []layer{
 	{"cmd/weir/answer cmd/weir/internal/cli cmd/weir/internal/rtcclient", base},
 	{"cmd/weir/load", base + "cmd/weir/answer cmd/weir/internal/rtcclient"},
 	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
+	{"cmd/weir/weircmd", "proxy cmd/weir/internal/cmdline"},
 	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
 	{"deploy/... proxy/search/searchtest proxy/httprule/bench", ""}, // only tests
 }

@@ -2,13 +2,9 @@
 // edge; see the README and weir -h.
 package main
 
-import (
-	"os"
-
-	"weir/cmd/weir/internal/cmdline"
-)
+import "weir/cmd/weir/weircmd"
 
 // version is set for releases with -ldflags "-X main.version=…".
 var version string
 
-func main() { os.Exit(cmdline.Run(version)) }
+func main() { weircmd.Main(version, nil) }

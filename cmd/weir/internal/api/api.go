@@ -44,24 +44,25 @@ const RetryAfter = "1"
 
 // Config holds the API's dependencies.
 type Config struct {
-	Admin     *admin.Admin
-	Parts     []admin.NamedPart
-	Gate      *admission.Gate
-	Outcomes  *outcome.Recorder
-	Balancer  *passthrough.Balancer
-	Cluster   *cluster.Cluster // nil unless the node is in a cluster that has keys
-	Bans      BanStore         // nil if Cluster is
-	Roster    *roster.Roster   // likewise
-	Sources   SourceStore
-	Pushes    PushStore
-	VOD       *splitter.VODLibrary
-	Listeners []ViewerListener
-	Public    PublicAddress
-	Settings  func() []Setting
-	Metrics   prometheus.Registerer
-	Lists     func() []channellist.Status
-	Modes     []string // in the order of the handler chain
-	Rules     func() *RuleConfig
+	Admin       *admin.Admin
+	Parts       []admin.NamedPart
+	Gate        *admission.Gate
+	Outcomes    *outcome.Recorder
+	Balancer    *passthrough.Balancer
+	Cluster     *cluster.Cluster // nil unless the node is in a cluster that has keys
+	Bans        BanStore         // nil if Cluster is
+	Roster      *roster.Roster   // likewise
+	Sources     SourceStore
+	Pushes      PushStore
+	VOD         *splitter.VODLibrary
+	Listeners   []ViewerListener
+	Public      PublicAddress
+	Settings    func() []Setting
+	Metrics     prometheus.Registerer
+	Lists       func() []channellist.Status
+	Modes       []string // in the order of the handler chain
+	CustomModes []string // those of Modes that are not built in
+	Rules       func() *RuleConfig
 
 	CertificateName func() string
 	KeepsState      func() bool

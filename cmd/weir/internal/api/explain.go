@@ -66,6 +66,7 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 	default:
 		e.explainRTSP()
 	}
+	e.explainCustomMode()
 	path := cmp.Or(e.Stream, e.Path)
 	if declared := s.cfg.Rules().AppendMatches(nil, path).Credentials(); declared != nil && len(e.Origins) > 0 {
 		for _, name := range declared.Values() {
@@ -78,6 +79,19 @@ func (s *Server) explain(r *http.Request) (Explanation, error) {
 		e.Unkeyed = slices.DeleteFunc(e.Unkeyed, declared.Parameters.Has)
 	}
 	return e.Explanation, nil
+}
+
+// explainCustomMode names a custom mode that gets the request before the built-in ones. Only that mode knows whether it
+// serves the request.
+func (e *explainer) explainCustomMode() {
+	isAnsweredByRule := e.Status != 0 || (e.Protocol == "http" && !e.rules.Allows(e.req.Method))
+	if isAnsweredByRule || e.Protocol == "rtmp" {
+		return
+	}
+	if first := e.firstMode(append([]string{e.Mode}, e.cfg.CustomModes...)...); first != e.Mode {
+		e.Reason = fmt.Sprintf("the custom mode %s gets the request first; if it passes it on, %s", first, e.Reason)
+		e.Mode = cmp.Or(e.Mode, first)
+	}
 }
 
 // reachesOrigin reports whether an origin is asked about a declared credential. Sources and folders check no viewers,

@@ -8,6 +8,8 @@ import (
 	"io"
 	"os"
 	"runtime/debug"
+
+	"weir/proxy"
 )
 
 // A CommandInvocation is the input and output of one run of a command.
@@ -16,7 +18,11 @@ type CommandInvocation struct {
 	Signals        <-chan os.Signal
 	Stdout, Stderr io.Writer
 	Version        string // the program's version
+	CustomModes    Modes  // those that this build adds
 }
+
+// Modes holds modes by their names in -mode.
+type Modes = map[string]proxy.ModeRegistrar
 
 // ErrUsage is wrapped by errors in the command line, the environment or the configuration file.
 var ErrUsage = errors.New("see weir -h")

@@ -29,8 +29,12 @@ const (
 	exitAborted = 130 // a second signal ended the process
 )
 
-// Run runs the command in os.Args, and returns the exit code. version may be empty.
-func Run(version string) int {
+// Run runs the command in os.Args, and returns the exit code. version and custom may be empty.
+func Run(version string, custom cli.Modes) int {
+	if err := checkModes(custom); err != nil {
+		fmt.Fprintf(os.Stderr, "weir: %v\n", err)
+		return exitFailed
+	}
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGTERM, os.Interrupt)
 	args, cmd := os.Args[1:], edge.Serve
@@ -43,9 +47,10 @@ func Run(version string) int {
 	}
 	err := cmd(context.Background(), cli.CommandInvocation{
 		Args: args, Signals: signals, Stdout: os.Stdout, Stderr: os.Stderr, Version: programVersion(version),
+		CustomModes: custom,
 	})
 	if help, ok := errors.AsType[cli.HelpRequestError](err); ok {
-		err = printHelp(os.Stdout, help)
+		err = printHelp(os.Stdout, help, custom)
 	}
 	switch {
 	case err == nil:

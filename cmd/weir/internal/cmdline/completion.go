@@ -23,7 +23,7 @@ func completionCommand(_ context.Context, in cli.CommandInvocation) error {
 	if write == nil {
 		return fmt.Errorf("unsupported shell %s (%w)", words[0], cli.ErrUsage)
 	}
-	write(in.Stdout, allHelp())
+	write(in.Stdout, allHelp(in.CustomModes))
 	return nil
 }
 

@@ -25,7 +25,7 @@ func completionChecker(
 	t.Parallel()
 	proxytest.Need(t, shell, shell)
 	var text strings.Builder
-	write(&text, allHelp())
+	write(&text, allHelp(nil))
 	file := filepath.Join(t.TempDir(), "weir."+shell)
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()+script), 0o600))
 	return func(words string, want ...string) {

@@ -47,8 +47,12 @@ Health   /.well-known/weir/readyz   for load balancers, on the HTTP port
 `
 
 // overview returns the output of weir -h.
-func overview() string {
-	text := overviewUsage + "\n" + CommonFlags + "\nCommands:\n"
+func overview(custom cli.Modes) string {
+	text := overviewUsage + "\n" + CommonFlags
+	for _, g := range customGroups(custom) {
+		text += fmt.Sprintf("Custom   %-26s see weir -h %s\n", "-mode "+g.Name, g.Name)
+	}
+	text += "\nCommands:\n"
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
 		text += fmt.Sprintf("  %-12s%s\n", name, commands()[name].summary)
 	}
@@ -99,14 +103,14 @@ func helpCommand(ctx context.Context, in cli.CommandInvocation) error {
 		in.Args = []string{"-h"}
 		return cmd(ctx, in)
 	}
-	return cli.HelpRequestError{CommandHelp: edge.Help(edge.NewConfig("weir").Flags), Topic: topic}
+	return cli.HelpRequestError{CommandHelp: edge.NewCustomConfig("weir", in.CustomModes).Help(), Topic: topic}
 }
 
 // printHelp prints a command's help. Weir without a subcommand has too many flags to list, so its help is printed one
 // topic at a time.
-func printHelp(w io.Writer, h cli.HelpRequestError) error {
+func printHelp(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 	if h.Synopsis == "weir [flags]" {
-		return printTopic(w, h)
+		return printTopic(w, h, custom)
 	}
 	fmt.Fprintf(w, "Usage: %s\n\n%s\n\n", h.Synopsis, strings.Join(h.Text, "\n\n"))
 	printOptions(w, h.Options)
@@ -118,9 +122,9 @@ func printHelp(w io.Writer, h cli.HelpRequestError) error {
 }
 
 // printTopic prints the overview, all flags, one group or one flag.
-func printTopic(w io.Writer, h cli.HelpRequestError) error {
+func printTopic(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 	if h.Topic == "" {
-		_, err := io.WriteString(w, overview())
+		_, err := io.WriteString(w, overview(custom))
 		return err
 	}
 	isTopic := func(o cli.FlagHelp) bool { return o.Name == h.Topic || o.Released == h.Topic }
@@ -128,8 +132,9 @@ func printTopic(w io.Writer, h cli.HelpRequestError) error {
 		printOptions(w, h.Options[i:i+1])
 		return nil
 	}
+	groups := slices.Concat(FlagGroups, customGroups(custom))
 	found := false
-	for _, g := range FlagGroups {
+	for _, g := range groups {
 		if h.Topic == "all" || h.Topic == g.Name || slices.Contains(g.Prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.Title)
 			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool {
@@ -142,7 +147,7 @@ func printTopic(w io.Writer, h cli.HelpRequestError) error {
 		return nil
 	}
 	known := slices.Collect(maps.Keys(commands()))
-	for _, g := range FlagGroups {
+	for _, g := range groups {
 		known = append(known, g.Name)
 	}
 	for _, o := range h.AllSpellings() {
@@ -161,17 +166,17 @@ func printOptions(w io.Writer, options []cli.FlagHelp) {
 }
 
 // allHelp returns the help of weir without a subcommand, followed by that of each subcommand in name order.
-func allHelp() []cli.CommandHelp {
-	all := []cli.CommandHelp{commandHelp("", edge.Serve)}
+func allHelp(custom cli.Modes) []cli.CommandHelp {
+	all := []cli.CommandHelp{commandHelp("", edge.Serve, custom)}
 	for _, name := range slices.Sorted(maps.Keys(commands())) {
-		all = append(all, commandHelp(name, commands()[name].run))
+		all = append(all, commandHelp(name, commands()[name].run, custom))
 	}
 	return all
 }
 
-func commandHelp(name string, c commandFunc) cli.CommandHelp {
+func commandHelp(name string, c commandFunc, custom cli.Modes) cli.CommandHelp {
 	help, _ := errors.AsType[cli.HelpRequestError](c(context.Background(), cli.CommandInvocation{
-		Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard,
+		Args: []string{"-h"}, Stdout: io.Discard, Stderr: io.Discard, CustomModes: custom,
 	}))
 	help.Command = name
 	return help.CommandHelp

@@ -15,7 +15,7 @@ import (
 
 // The overview fits a terminal of 80 columns, names only flags that exist, and describes every command.
 func TestOverview(t *testing.T) {
-	for l := range strings.Lines(overview()) {
+	for l := range strings.Lines(overview(nil)) {
 		if len(l) > 80 {
 			t.Errorf("%d columns: %s", len(l), l)
 		}
@@ -27,7 +27,7 @@ func TestOverview(t *testing.T) {
 		}
 	}
 	for name := range commands() {
-		if !regexp.MustCompile(`(?m)^  ` + name + ` +\w`).MatchString(overview()) {
+		if !regexp.MustCompile(`(?m)^  ` + name + ` +\w`).MatchString(overview(nil)) {
 			t.Errorf("no description of weir %s", name)
 		}
 	}

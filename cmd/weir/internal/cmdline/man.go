@@ -16,7 +16,7 @@ func manCommand(_ context.Context, in cli.CommandInvocation) error {
 	if err != nil {
 		return err
 	}
-	_, err = io.WriteString(in.Stdout, manPage(allHelp(), in.Version))
+	_, err = io.WriteString(in.Stdout, manPage(allHelp(in.CustomModes), in.Version))
 	return err
 }
 

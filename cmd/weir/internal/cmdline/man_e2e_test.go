@@ -16,7 +16,7 @@ func TestManPageRendersWithoutWarnings(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "man", "man-db")
 	file := filepath.Join(t.TempDir(), "weir.1")
-	proxytest.Must(t, os.WriteFile(file, []byte(manPage(allHelp(), "dev")), 0o600))
+	proxytest.Must(t, os.WriteFile(file, []byte(manPage(allHelp(nil), "dev")), 0o600))
 	cmd := exec.Command("man", "--warnings", "--local-file", file)
 	var warnings strings.Builder
 	cmd.Stderr = &warnings

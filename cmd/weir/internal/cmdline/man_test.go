@@ -23,7 +23,7 @@ func flagNames(fs *flag.FlagSet) (names []string) {
 
 func TestManPageListsAllFlagsAndCommands(t *testing.T) {
 	t.Parallel()
-	page := manPage(allHelp(), "dev")
+	page := manPage(allHelp(nil), "dev")
 	for _, name := range append(flagNames(edge.NewConfig("weir").Flags), flagNames(agent.NewConfig().Flags)...) {
 		if !regexp.MustCompile(`(\\fB|\(also )\\-` + regexp.QuoteMeta(escapeRoff(name)) +
 			`(\\fR|\)).*\n[^.]`).MatchString(page) {

@@ -41,7 +41,7 @@ It also accepts all flags of the edge: see weir -h all.`
 
 // Command runs weir demo: two embedded origins, an edge in front of them, and a few viewers.
 func Command(ctx context.Context, in cli.CommandInvocation) error {
-	c := edge.NewConfig("weir demo")
+	c := edge.NewCustomConfig("weir demo", in.CustomModes)
 	c.Version = in.Version
 	for name, value := range map[string]string{"rtsp": "127.0.0.1:8554", "http": "127.0.0.1:8080",
 		"splitter.udp": "127.0.0.1:8000", "log.level": "warn", "drain.notice": "0s"} {

@@ -28,9 +28,9 @@ import (
 	"weir/splitter"
 )
 
-// modes returns the modes that -mode can name. A new mode needs one line here.
-func modes() map[string]proxy.ModeRegistrar {
-	return map[string]proxy.ModeRegistrar{
+// modes returns the built-in modes. A new one needs one line here.
+func modes() cli.Modes {
+	return cli.Modes{
 		"splitter":    splitter.Flags,
 		"cache":       cache.Flags,
 		"passthrough": passthrough.Flags,
@@ -54,6 +54,7 @@ type Config struct {
 	webhooks     *webhook.Options
 	rules        *httprule.Set
 	modeBuilders map[string]proxy.ModeBuilder
+	customModes  cli.Modes
 
 	mode            string
 	printVersion    bool
@@ -69,20 +70,25 @@ type Config struct {
 	isolated        map[*cli.ConfigEntry][]flagValidationResult // memoizes lineOfValue
 }
 
-// NewConfig declares the flags of an edge.
-func NewConfig(name string) *Config {
+// NewConfig declares the flags of an edge with only the built-in modes.
+func NewConfig(name string) *Config { return NewCustomConfig(name, nil) }
+
+// NewCustomConfig declares the flags of an edge, and those of further modes.
+func NewCustomConfig(name string, custom cli.Modes) *Config {
 	common := cli.NewFlagConfig(name)
 	fs := common.Flags
 	c := &Config{
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
-		lists: channellist.Flags(fs), rules: httprule.Flags(fs),
+		lists: channellist.Flags(fs), rules: httprule.Flags(fs), customModes: custom,
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
 	c.Front.Declare(fs, splitter.Listeners())
-	for _, m := range slices.Sorted(maps.Keys(modes())) {
-		c.modeBuilders[m] = modes()[m](fs)
+	all := modes()
+	maps.Copy(all, custom)
+	for _, m := range slices.Sorted(maps.Keys(all)) {
+		c.modeBuilders[m] = all[m](fs)
 	}
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
@@ -162,7 +168,7 @@ func (c *Config) validate() error {
 	for _, m := range c.modeChain() {
 		if c.modeBuilders[m] == nil {
 			errs = append(errs, fmt.Errorf("-mode %s: unknown mode %q (valid modes: %s)", c.mode, m,
-				strings.Join(defaultModes, ", ")))
+				strings.Join(slices.Concat(defaultModes, slices.Sorted(maps.Keys(c.customModes))), ", ")))
 		}
 	}
 	return errors.Join(errs...)
@@ -200,6 +206,14 @@ func (c *Config) modeChain() []string {
 	}
 	return l
 }
+
+// customChain returns the custom modes in -mode.
+func (c *Config) customChain() []string {
+	return slices.DeleteFunc(c.modeChain(), func(m string) bool { return c.customModes[m] == nil })
+}
+
+// hasOnlyCustomModes reports whether -mode lacks the built-in modes, which are known to need an origin or a source.
+func (c *Config) hasOnlyCustomModes() bool { return slices.Equal(c.customChain(), c.modeChain()) }
 
 // memoryBudget returns -cache.memory, but at most half of the machine's or the container's memory.
 func (c *Config) memoryBudget() proxy.Bytes {

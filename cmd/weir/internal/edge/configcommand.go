@@ -67,9 +67,9 @@ func ConfigCommand(_ context.Context, in cli.CommandInvocation) error {
 	case len(rest) > 0:
 		return fmt.Errorf("usage: weir config [-test FILE] (%w)", cli.ErrUsage)
 	case *file != "":
-		return testConfig(*file, in.Stderr)
+		return testConfig(*file, in.CustomModes, in.Stderr)
 	}
-	_, err = io.WriteString(in.Stdout, CommentedConfig(NewConfig("weir").Flags))
+	_, err = io.WriteString(in.Stdout, CommentedConfig(NewCustomConfig("weir", in.CustomModes).Flags))
 	return err
 }
 

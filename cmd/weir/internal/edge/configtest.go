@@ -21,8 +21,8 @@ import (
 )
 
 // testConfig reports every error that starting with the configuration file would cause. It binds no socket.
-func testConfig(file string, w io.Writer) error {
-	c := NewConfig("weir")
+func testConfig(file string, custom cli.Modes, w io.Writer) error {
+	c := NewCustomConfig("weir", custom)
 	parsed := c.Parse([]string{"-config", file})
 	var warnings []string
 	var pathErr error
@@ -147,7 +147,7 @@ func (c *Config) lineOfValue(s *cli.ConfigEntry, text string) int {
 	}
 	if c.isolated[s] == nil {
 		for _, v := range s.Values {
-			c.isolated[s] = append(c.isolated[s], validateIsolated(s.Name, v.Text))
+			c.isolated[s] = append(c.isolated[s], validateIsolated(s.Name, v.Text, c.customModes))
 		}
 	}
 	for i, a := range c.isolated[s] {
@@ -169,8 +169,8 @@ type flagValidationResult struct {
 	redacted []string // the value as error messages quote it, without secrets
 }
 
-func validateIsolated(flag, value string) flagValidationResult {
-	c := NewConfig("weir")
+func validateIsolated(flag, value string, custom cli.Modes) flagValidationResult {
+	c := NewCustomConfig("weir", custom)
 	if err := c.Flags.Set(flag, value); err != nil {
 		return flagValidationResult{}
 	}

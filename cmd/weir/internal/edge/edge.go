@@ -19,7 +19,7 @@ import (
 
 // Serve runs an edge. It is the default command.
 func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
-	c := NewConfig("weir")
+	c := NewCustomConfig("weir", in.CustomModes)
 	c.Version, c.hasDefaultStore = in.Version, true
 	if c.inherited, err = inherit.Claim(); err != nil {
 		return err
@@ -43,7 +43,10 @@ func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 		fmt.Fprint(in.Stderr, gettingStarted)
 		return nil
 	}
-	c.reread = func() (*Config, error) { next := NewConfig("weir"); return next, next.Parse(in.Args) }
+	c.reread = func() (*Config, error) {
+		next := NewCustomConfig("weir", in.CustomModes)
+		return next, next.Parse(in.Args)
+	}
 	log, level := c.NewLogger(in.Stderr)
 	if idle {
 		log.Warn("nothing is configured; try weir -origin rtsp://HOST, weir demo or weir -h")

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"net"
 	"net/http"
@@ -47,6 +48,13 @@ import (
 
 // interruptDrainTimeout is how long viewers may stay after Ctrl-C.
 const interruptDrainTimeout = 3 * time.Second
+
+// PartNames lists the parts of an edge besides its modes, and the other first path elements of the admin API. A mode
+// is a part with routes below its name, so it cannot have one of these.
+var PartNames = []string{
+	"access-log", "admin", "admission", "cluster", "discovery", "front", "m3u", "origins", "roster", "webhooks",
+	"api", "config", "dashboard", "debug", "healthz", "livez", "log", "metrics", "readyz", "upgrade",
+}
 
 // A Node is one edge server. It holds the server's components and the state for configuration reloads and binary
 // upgrades.
@@ -166,7 +174,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
 	origins := *c.Origins
 	origins.Streams, origins.IsStarved = n.proxied, n.admission.IsStarved
-	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources()
+	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources() || c.hasOnlyCustomModes()
 	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts
 	balancer.PlaylistOffsets().Edge = n.name()
@@ -275,7 +283,7 @@ func (n *Node) addAdmin(
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
 		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load, Outcomes: n.outcomes,
-		DrainEverywhere: n.drainEverywhere, OriginSessions: n.originSessions,
+		DrainEverywhere: n.drainEverywhere, OriginSessions: n.originSessions, CustomModes: c.customChain(),
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
@@ -316,6 +324,9 @@ func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
 			n.addHandoff(&given)
 		}
 		m, err := build(given)
+		if err == nil && m == nil {
+			err = fmt.Errorf("-mode %s: the builder returned no mode", name)
+		}
 		if err != nil {
 			errs = append(errs, err)
 			continue

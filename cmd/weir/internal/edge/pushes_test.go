@@ -54,7 +54,7 @@ func TestConfigTestRejectsPathsThatCannotExist(t *testing.T) {
 		file := filepath.Join(t.TempDir(), "weir.yaml")
 		proxytest.Must(t, os.WriteFile(file, []byte(text), 0o600))
 		var out strings.Builder
-		fmt.Fprint(&out, testConfig(file, &out))
+		fmt.Fprint(&out, testConfig(file, nil, &out))
 		if got := out.String(); !strings.Contains(got, want) || strings.Contains(got, "s3cret") {
 			t.Errorf("%s\ngot %s\nwant %q, without the key", text, got, want)
 		}

@@ -43,7 +43,7 @@ func TestTimeshiftConfigErrors(t *testing.T) {
 		limited + "timeshift: /=1h":                         "all channels of the list /tv",
 		limited + "timeshift: [/=1h, /tv=0, /tv/one=1h]":    "",
 	} {
-		err := testConfig(proxytest.File(t, "weir.yaml", []byte(text)), new(strings.Builder))
+		err := testConfig(proxytest.File(t, "weir.yaml", []byte(text)), nil, new(strings.Builder))
 		if (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", text, err, want)
 		}

@@ -28,7 +28,7 @@ func CheckCommand(ctx context.Context, in cli.CommandInvocation) error {
 func checkReadiness(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir check", flag.ContinueOnError)
 	api := admin.ClientFlags(fs)
-	edge.NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
+	edge.NewCustomConfig("weir", in.CustomModes).Flags.VisitAll(func(f *flag.Flag) {
 		if fs.Lookup(f.Name) == nil && f.Name != "config" {
 			fs.Var(ignoredFlag(cli.IsBoolFlag(f)), f.Name, "")
 		}
