@@ -43,7 +43,8 @@ Cluster  -cluster.join HOST         another edge
          -cluster.listen :7946      gossip address
 Config   -config FILE               flags in YAML; or set WEIR_SOURCE etc.
          -mode cache                default: splitter,cache,passthrough
-Health   /.well-known/weir/readyz   for load balancers, on the HTTP port
+Health   for load balancers; fails only while the edge drains:
+  http://HOST:8080/.well-known/weir/readyz?exclude=overload&exclude=origins
 `
 
 // overview returns the output of weir -h.
