@@ -11,6 +11,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/ctl"
 	"weir/cmd/weir/internal/service"
@@ -148,6 +149,7 @@ func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runnin
 		if err != nil {
 			return nil, err
 		}
+		gossip.Retain(api.VersionTopic, []byte(c.Version))
 		peers, n.peers = gossip, gossip
 		n.parts = append(n.parts, admin.NamedPart{Name: "cluster", Part: gossip})
 	}

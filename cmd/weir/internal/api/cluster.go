@@ -2,11 +2,13 @@ package api
 
 import (
 	"cmp"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/stream"
 )
 
@@ -25,7 +27,8 @@ type ClusterNode struct {
 	Name     string        `json:"name"`
 	Role     string        `json:"role"`
 	State    string        `json:"state"`
-	Lost     bool          `json:"lost,omitempty"` // it has left without notice
+	Version  string        `json:"version,omitempty"` // empty for an older release, and for a node that has left
+	Lost     bool          `json:"lost,omitempty"`    // it has left without notice
 	Since    time.Time     `json:"since"`
 	Started  time.Time     `json:"started"`
 	Address  string        `json:"address"`
@@ -76,16 +79,29 @@ func listPulls(live []stream.ActiveStream) []ClusterPull {
 	return pulls[:min(len(pulls), maxListedPulls)]
 }
 
+// VersionTopic is the gossip topic on which each node retains the version of its program.
+const VersionTopic = "version"
+
+// versions returns the versions of the nodes by name.
+func (s *Server) versions(peers proxy.RetainingPeers) map[string][]byte {
+	all := maps.Collect(peers.Retained(VersionTopic))
+	all[s.nodeName()] = []byte(s.cfg.Admin.Summary().Version)
+	return all
+}
+
 func (s *Server) cluster(r *http.Request) (c Cluster, err error) {
+	var versions map[string][]byte
 	if part := s.part("cluster"); part != nil {
 		c, err = statusOf[Cluster](part)
 		c.Enabled = true
+		versions = s.versions(part.(proxy.RetainingPeers))
 	}
 	c.Name, c.Nodes, c.SharesSources = s.nodeName(), append([]ClusterNode{}, c.Nodes...), s.cfg.Cluster != nil
 	loads, _ := askPeers[ClusterNode](s, r, toAll(http.MethodGet, controlLoadPath, nil))
 	loads[c.Name], _ = s.ownLoad(r)
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
+		n.Version = string(versions[n.Name])
 		n.Load, n.Pulls, n.Redirect = loads[n.Name].Load, loads[n.Name].Pulls, loads[n.Name].Redirect
 	}
 	for _, n := range loads {

@@ -1350,6 +1350,7 @@ components:
               name: *text
               role: {type: string, example: edge}
               state: {type: string, example: alive}
+              version: {type: string, description: Absent if it has left or runs an older release.}
               lost: {type: boolean, description: "Its state is `left`, because it has crashed or is unreachable."}
               since: *time
               started: *time

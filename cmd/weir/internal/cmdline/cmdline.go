@@ -80,6 +80,7 @@ func commands() map[string]command {
 		"agent":      {agent.Command, "report an origin's health and load to the edges"},
 		"alerts":     {ctl.AlertsCommand, "list the problems of a running edge"},
 		"check":      {tools.CheckCommand, "health check: exit with 0 if a running node is ready, else 1"},
+		"cluster":    {ctl.ClusterCommand, "list the edges and origin agents with their state and load"},
 		"completion": {completionCommand, "print the completion script for bash, zsh or fish"},
 		"config":     {edge.ConfigCommand, "print a sample configuration file, or check one with -test"},
 		"demo":       {demo.Command, "run origins, an edge and viewers on this machine"},

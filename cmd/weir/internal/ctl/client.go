@@ -1,5 +1,5 @@
-// Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, alerts, tail,
-// drain, purge, reload, upgrade, and the -drain and -ready flags of agent.
+// Package ctl implements the commands that are clients of the admin API: viewers, streams, origins, cluster, alerts,
+// tail, drain, purge, reload, upgrade, and the -drain and -ready flags of agent.
 package ctl
 
 import (

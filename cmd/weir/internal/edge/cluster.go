@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/cmd/weir/internal/api"
 	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
@@ -29,6 +30,7 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 		return err
 	}
 	env.Peers = n.Peers
+	n.Peers.Retain(api.VersionTopic, []byte(c.Version))
 	n.unseen.edges = n.handed.Edges
 	n.Peers.OnChange(func() { n.unseen.update(n.Peers.Nodes()) })
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "cluster", Part: n.Peers})
