@@ -62,7 +62,7 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 	for _, text := range c.Hidden() {
 		log.Warn(text)
 	}
-	a, err := newRunningAgent(c, log, level)
+	a, err := New(c, log, level)
 	if err != nil {
 		return err
 	}
@@ -130,8 +130,8 @@ func (c *Config) identity() cluster.Identity {
 	return id
 }
 
-// A runningAgent holds the components of a weir agent process.
-type runningAgent struct {
+// An Agent holds the components of a weir agent process.
+type Agent struct {
 	log         *zap.Logger
 	admin       *admin.Admin
 	parts       []admin.NamedPart // in start order, without the admin API
@@ -139,10 +139,10 @@ type runningAgent struct {
 	drainNotice time.Duration
 }
 
-// newRunningAgent builds all parts and binds their sockets, but starts nothing.
-func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runningAgent, error) {
+// New builds all parts and binds their sockets, but starts nothing.
+func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Agent, error) {
 	reg := service.NewRegistry()
-	n := &runningAgent{log: log, drainNotice: c.drainNotice}
+	n := &Agent{log: log, drainNotice: c.drainNotice}
 	peers := proxy.Alone
 	if !c.cluster.Off() {
 		gossip, err := cluster.New(cluster.Config{Options: *c.cluster, Identity: c.identity(), Metrics: reg, Log: log})
@@ -169,7 +169,7 @@ func newRunningAgent(c *Config, log *zap.Logger, level zap.AtomicLevel) (*runnin
 
 // run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and
 // returns. A second signal returns [cli.ErrAborted] at once, with parts still running.
-func (a *runningAgent) run(ctx context.Context, signals <-chan os.Signal) error {
+func (a *Agent) run(ctx context.Context, signals <-chan os.Signal) error {
 	serving, stopServing := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopServing()
 	go service.OnHangup(serving, func() error { return service.ReloadClusterKeys(a.peers) }, a.log)

@@ -31,7 +31,7 @@ func newEdgePeer(t testing.TB) *cluster.Cluster {
 }
 
 // newJoinedAgent returns an agent for origin that joins edge.
-func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *runningAgent {
+func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *Agent {
 	t.Helper()
 	c := NewConfig()
 	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0",
@@ -43,7 +43,7 @@ func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *r
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newRunningAgent(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := New(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -117,7 +117,7 @@ func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n, err := newRunningAgent(c, proxytest.Logger(t), zap.NewAtomicLevel())
+	n, err := New(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	if err != nil {
 		t.Fatal(err)
 	}
