@@ -113,14 +113,10 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		Header:         []string{"ORIGIN", "SERVES", "STATE", "SESSIONS", "CONNECTS", "FAILED", "TOTAL", "REASON"},
 		TruncateColumn: 7,
 	}
-	up := 0
 	for _, o := range s.Origins {
 		state, since := o.State, o.Since
-		switch {
-		case o.Trouble != "" && o.State == "up":
+		if o.Trouble != "" && o.State == "up" {
 			state, since = "unhealthy", o.Worse
-		case o.State == "up" && o.Word != "draining":
-			up++
 		}
 		if o.Full && state == "up" {
 			state = "full"
@@ -139,7 +135,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 			strconv.Itoa(o.Sessions),
 			strconv.FormatUint(o.Dials, 10), strconv.FormatUint(o.Failures, 10), s.total(&o), cmp.Or(why, "-")})
 	}
-	t.Footer = fmt.Sprintf("%s, %d up", cli.Plural(len(s.Origins), "origin"), up) + describeStreams(s.Origins)
+	t.Footer = countOrigins(s.Origins) + describeStreams(s.Origins)
 	if len(s.Cluster.Drained) > 0 {
 		t.Footer += "\ndrained at every edge: " + strings.Join(s.Cluster.Drained, ", ")
 	}
@@ -147,6 +143,35 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 		t.Footer += "\nTOTAL may lack sessions, because" + describeUncounted(s.Cluster.Uncounted)
 	}
 	return s, t, nil
+}
+
+// countOrigins says how many origins and sources there are, and how many are up. The addresses that one agent reports
+// are one origin, which is up if all of them are.
+func countOrigins(all []origin.OriginStatus) string {
+	origins, sources := map[string]bool{}, map[string]bool{}
+	for _, o := range all {
+		group, key := origins, cmp.Or(o.Agent, o.Scheme+"://"+o.Name)
+		if o.Path != "" {
+			group, key = sources, o.Path+" "+o.Name
+		}
+		isUp := o.State == "up" && o.Trouble == "" && o.Word != "draining"
+		wasUp, isKnown := group[key]
+		group[key] = isUp && (wasUp || !isKnown)
+	}
+	if len(sources) == 0 {
+		return countUp(origins, "origin")
+	}
+	return countUp(origins, "origin") + "; " + countUp(sources, "source")
+}
+
+func countUp(isUp map[string]bool, noun string) string {
+	up := 0
+	for _, ok := range isUp {
+		if ok {
+			up++
+		}
+	}
+	return fmt.Sprintf("%s, %d up", cli.Plural(len(isUp), noun), up)
 }
 
 // maxListedStreams limits the streams that the table names for one origin. The JSON output has the others.

@@ -8,8 +8,19 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/passthrough/origin"
 	"weir/proxy/proxytest"
 )
+
+func TestAddressesOfOneAgentAreOneOrigin(t *testing.T) {
+	got := countOrigins([]origin.OriginStatus{
+		{Name: "a:554", Agent: "a", State: "down"}, {Name: "a:80", Agent: "a", State: "up"},
+		{Name: "b:554", State: "up"}, {Name: "c:554", Path: "/cam", State: "up"},
+	})
+	if want := "2 origins, 1 up; 1 source, 1 up"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
 
 func TestDrainedOriginDoesNotCountAsUp(t *testing.T) {
 	admin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
