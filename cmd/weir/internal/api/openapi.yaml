@@ -1085,6 +1085,7 @@ components:
         streams: {<<: *texts, description: "The paths that it serves to this edge now, up to 1,000."}
         renumbered_playlists: {type: integer, description: Its playlists that continue those of another origin.}
         discovered: {type: boolean, description: It is known only through its agent.}
+        agent: {type: string, description: The node name of its agent.}
         weight: {type: integer}
         sessions: {type: integer}
         load: {type: number, description: "From 0 to 1, as its agent reports."}

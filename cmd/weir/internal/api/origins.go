@@ -20,6 +20,7 @@ type Origin struct {
 	Full        bool      `json:"full"`
 	Streams     []string  `json:"streams,omitempty"`
 	Discovered  bool      `json:"discovered"`
+	Agent       string    `json:"agent,omitempty"`
 	Weight      int       `json:"weight"`
 	Sessions    int       `json:"sessions"`
 	Load        *float64  `json:"load,omitempty"`
@@ -41,7 +42,7 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 			State: o.State, Reason: o.Reason, Since: o.Since,
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
-			Full: o.Full, Streams: o.Streams, Recent: o.Recent,
+			Full: o.Full, Agent: o.Agent, Streams: o.Streams, Recent: o.Recent,
 			RenumberedPlaylists: s.cfg.Balancer.PlaylistOffsets().CountAt(o.Name),
 		})
 	}

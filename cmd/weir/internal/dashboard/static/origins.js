@@ -47,7 +47,7 @@ export function originsView() {
     empty: 'This edge has no -origin. Cameras and other sources are listed as streams.',
     rowClass: o => o.state === 'down' || isFailing(o) ? 'failed' : '',
     columns: [
-      {title: 'Origin', cell: o => `${o.scheme}://${o.name}`},
+      {title: 'Origin', cell: o => [o.agent && `${o.agent} `, `${o.scheme}://${o.name}`]},
       {title: 'State', kind: 'stacked', isUnlabeled: true,
         cell: o => [healthBadge(o), o.draining && [' ', badge('warn', 'draining')],
           o.full && [' ', badge('warn', 'full')]]},
