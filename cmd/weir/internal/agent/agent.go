@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"os"
 	"time"
 
@@ -165,6 +166,20 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Agent, error) {
 		Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log,
 	})
 	return n, err
+}
+
+// AdminAddr returns the address of the agent's admin API.
+func (a *Agent) AdminAddr() net.Addr { return a.admin.Addr() }
+
+// Run runs an agent within another command, which keeps the signals and systemd to itself, until ctx is done or a part
+// fails.
+func (a *Agent) Run(ctx context.Context) error {
+	parts := service.Start(ctx, a.admin, a.parts, a.log)
+	select {
+	case <-ctx.Done():
+	case <-parts.Failed(): // Stop returns the error
+	}
+	return parts.Stop()
 }
 
 // run runs the agent until a signal arrives, ctx is done or a part fails. It then reports the origin as draining, and

@@ -39,12 +39,12 @@ func (s *Server) cache(*http.Request) (CacheStats, error) {
 		Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
 		MemoryUsed: int64(c.RAMUsed), MemoryLimit: int64(c.RAMLimit),
 		DiskUsed: int64(c.DiskUsed), DiskLimit: int64(c.DiskLimit),
-		HitRatio: hitRatio(cacheBytes(c)),
+		HitRatio: hitRatio(CacheBytes(c)),
 	}, nil
 }
 
-// cacheBytes returns the arguments of hitRatio. Each error counts as fetched, so that an outage yields no hits.
-func cacheBytes(c cache.Status) (sent, filled int64) {
+// CacheBytes returns the arguments of hitRatio. Each error counts as fetched, so that an outage yields no hits.
+func CacheBytes(c cache.Status) (sent, filled int64) {
 	return int64(c.BytesFromRAM + c.BytesFromDisk), int64(c.BytesFilled + c.ErrorBytes)
 }
 

@@ -131,7 +131,7 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 	}
 	if part := s.part("cache"); part != nil {
 		c := part.Status().(cache.Status)
-		now.sent, now.filled = cacheBytes(c)
+		now.sent, now.filled = CacheBytes(c)
 		sent, filled := now.sent-last.sent, now.filled-last.filled
 		sample.BitrateSpared = 8 * max(sent-filled, 0) / int64(sampleInterval/time.Second)
 		sample.CacheHitRatio = hitRatio(sent, filled)

@@ -1,4 +1,5 @@
-// Package demo implements weir demo, which runs two origins, an edge and some viewers in one process.
+// Package demo implements weir demo, which runs two origins with their agents, an edge and some viewers in one
+// process.
 package demo
 
 import (
@@ -22,6 +23,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy"
@@ -100,7 +102,9 @@ type demo struct {
 
 	servers   []server // the origins, and the sources of the samples
 	origins   []*origintest.Origin
-	folder    string // served at /vod/; empty if it could not be created
+	agents    []*agent.Agent // one per origin, or none
+	keyFile   string         // of their cluster; empty if there is none
+	folder    string         // served at /vod/; empty if it could not be created
 	node      *edge.Node
 	canRewind bool // the samples are time-shifted
 	start     time.Time
@@ -125,6 +129,10 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 	if dir := d.enableTimeshift(c, log); dir != "" {
 		defer os.RemoveAll(dir) //nolint:errcheck // it is temporary
 	}
+	d.enableGossip(c, log)
+	if d.keyFile != "" {
+		defer os.Remove(d.keyFile) // it is temporary
+	}
 	if err := d.build(c, log, level); err != nil {
 		return err
 	}
@@ -134,16 +142,14 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 		defer cancel()
 	}
 	d.start = time.Now()
-	d.printf("%s", d.welcome())
 	// The origins stop after the edge, and the viewers before it.
 	base := context.WithoutCancel(ctx)
-	stopOrigins := cli.Spawn(base, func(ctx context.Context) { d.runOrigins(ctx, log) })
+	stopOrigins := cli.Spawn(base, func(ctx context.Context) { runServers(ctx, d.servers, log) })
 	defer stopOrigins()
-	stopViewers := cli.Spawn(base, func(ctx context.Context) { d.runViewers(ctx, log) })
+	stopAgents := cli.Spawn(base, func(ctx context.Context) { runServers(ctx, d.agents, log) })
+	defer stopAgents()
+	stopViewers := cli.Spawn(base, func(ctx context.Context) { d.present(ctx, log) })
 	defer stopViewers()
-	if d.killInterval > 0 {
-		defer cli.Spawn(ctx, func(ctx context.Context) { d.killOrigins(ctx, log) })()
-	}
 	var nodeErr error
 	signals := make(chan os.Signal, 2) // forwarded to the edge, which must also see a second signal
 	nodeDone := make(chan struct{})
@@ -151,17 +157,36 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 		defer close(nodeDone)
 		nodeErr = d.node.Run(ctx, signals)
 	})
+	var sig os.Signal
 	select {
 	case <-ctx.Done():
-	case sig := <-in.Signals:
-		signals <- sig
+	case sig = <-in.Signals:
 	case <-nodeDone: // a part failed
 	}
 	report := d.report()
 	stopViewers()
+	printErr := d.printReport(report)
+	stopAgents() // before the edge, since nodes that all leave at once wait for each other until a timeout
+	if sig != nil {
+		signals <- sig
+	}
 	go forwardSignals(in.Signals, signals, nodeDone)
 	stopNode()
-	return errors.Join(nodeErr, d.printReport(report))
+	return errors.Join(nodeErr, printErr)
+}
+
+// present prints the URLs once they work, and then runs the viewers and shows the failover or the drain.
+func (d *demo) present(ctx context.Context, log *zap.Logger) {
+	d.awaitDiscovery(ctx)
+	d.printf("%s", d.welcome())
+	var wg sync.WaitGroup
+	wg.Go(func() { d.runViewers(ctx, log) })
+	if d.killInterval > 0 {
+		d.killOrigins(ctx, log)
+	} else if len(d.agents) > 0 {
+		d.suggestDrain(ctx)
+	}
+	wg.Wait()
 }
 
 // enableTimeshift records the last minutes of the samples, unless the flags say otherwise. It returns the temporary
@@ -199,7 +224,7 @@ func createVODFolder() (dir string, err error) {
 	return dir, nil
 }
 
-// build creates the origins and the edge.
+// build creates the origins, the edge and the agents.
 func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (err error) {
 	for range 2 {
 		o, err := origintest.New(origintest.Options{
@@ -210,8 +235,10 @@ func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (er
 			return fmt.Errorf("embedded origin: %w", err)
 		}
 		d.origins, d.servers = append(d.origins, o), append(d.servers, o)
-		c.SetDefault("origin", o.URL())
-		c.SetDefault("origin", o.HTTPURL())
+		if d.keyFile == "" {
+			c.SetDefault("origin", o.URL())
+			c.SetDefault("origin", o.HTTPURL())
+		}
 	}
 	if d.killInterval == 0 { // failover is shown on one stream
 		if err := d.addSamples(c, log); err != nil {
@@ -220,7 +247,10 @@ func (d *demo) build(c *edge.Config, log *zap.Logger, level zap.AtomicLevel) (er
 		log = log.WithOptions(zap.WrapCore(func(c zapcore.Core) zapcore.Core { return sampleLogFilter{c} }))
 	}
 	d.node, err = edge.New(c, log, level)
-	return err
+	if err != nil || d.keyFile == "" {
+		return err
+	}
+	return d.addAgents(c.Version)
 }
 
 // originFiles has the default files of an origin, both at its root and in hlsFolder.
@@ -243,13 +273,13 @@ func forwardSignals(from <-chan os.Signal, to chan<- os.Signal, done <-chan stru
 	}
 }
 
-// runOrigins runs the embedded origins until ctx is done.
-func (d *demo) runOrigins(ctx context.Context, log *zap.Logger) {
+// runServers runs embedded origins or agents until ctx is done.
+func runServers[S server](ctx context.Context, servers []S, log *zap.Logger) {
 	var wg sync.WaitGroup
-	for _, o := range d.servers {
+	for _, o := range servers {
 		wg.Go(func() {
 			if err := o.Run(ctx); err != nil {
-				log.Error("embedded origin failed", zap.Error(err))
+				log.Error("embedded server failed", zap.Error(err))
 			}
 		})
 	}
@@ -283,13 +313,29 @@ func (d *demo) welcome() string {
 		}
 	}
 	return fmt.Sprintf(`Weir is running %[1]s with two origins, one edge and %[2]d built-in viewers.
+%[8]s
 %[7]s
   RTSP     ffplay %[3]s%[4]s
            (or mpv, gst-play-1.0; also %[3]s/live/video and %[3]s/live/radio)
   VOD      ffplay %[3]s/vod/clip%[6]s
   status   http://%[5]s/
 
-`, until, d.viewers, rtsp, streamPath, d.node.Admin.Addr(), file, page)
+`, until, d.viewers, rtsp, streamPath, d.node.Admin.Addr(), file, page, d.describeInputs())
+}
+
+// describeInputs explains the rows of weir origins and of the dashboard.
+func (d *demo) describeInputs() string {
+	text := "Each origin has an RTSP and an HTTP address."
+	if len(d.agents) > 0 {
+		text = "The edge finds origin1 and origin2 by gossip; each has an RTSP and an HTTP address."
+	}
+	if d.killInterval == 0 {
+		text += fmt.Sprintf("\nThe cameras and the radio station are %d sources.", sampleCount)
+	}
+	if d.viewers > 0 && d.node.Front.HTTPAddr() != nil {
+		text += "\nThe viewers also download an HLS clip, which the dashboard counts as one more viewer at first."
+	}
+	return text
 }
 
 // runViewers starts the built-in viewers one after another, and waits for them.

@@ -2,14 +2,12 @@ package demo
 
 import (
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
 )
 
 // A packetGapTracker measures the longest gap between two packets of any viewer. The zero value is ready to use.
@@ -62,7 +60,7 @@ func (d *demo) killOrigins(ctx context.Context, log *zap.Logger) {
 			return
 		case <-tick.C:
 		}
-		i := slices.IndexFunc(d.origins, func(o *origintest.Origin) bool { return o.Counts().Playing > 0 })
+		i := d.activeOrigin()
 		if i < 0 {
 			continue
 		}

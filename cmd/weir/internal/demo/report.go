@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/cache"
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/splitter"
 )
@@ -21,6 +22,8 @@ type summary struct {
 	PacketsLost     uint64  `json:"packets_lost"`
 	HTTPResponses   uint64  `json:"http_answers"` // served by the cache
 	HTTPFills       uint64  `json:"http_origin_requests"`
+	HTTPSent        int64   `json:"http_bytes_to_viewers"`
+	HTTPFilled      int64   `json:"http_bytes_from_origin"`
 	Killed          int64   `json:"origins_killed"`
 	Watching        int     `json:"viewers_at_the_end"`
 	LongestPause    float64 `json:"longest_pause_ms"` // between two packets of a viewer, after a kill
@@ -48,6 +51,7 @@ func (d *demo) report() *summary {
 		case cache.Status:
 			r.HTTPResponses += st.Hits + st.Stale + st.Misses + st.Passed
 			r.HTTPFills += st.OriginAsked
+			r.HTTPSent, r.HTTPFilled = api.CacheBytes(st)
 		}
 	}
 	d.mu.Lock()
@@ -73,7 +77,8 @@ func (d *demo) report() *summary {
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
 
-// printReport prints r as text or JSON.
+// printReport prints r as text or JSON. Like the dashboard, the text rates the cache by bytes: the edge asks the
+// origins for a file before it serves a page, so requests would mostly count their 404 responses.
 func (d *demo) printReport(r *summary) error {
 	if d.json {
 		return json.NewEncoder(d.stdout).Encode(r)
@@ -81,13 +86,13 @@ func (d *demo) printReport(r *summary) error {
 	d.printf(`
 Duration         %.1f s
 Viewers          %d, %d packets lost
-Sent to viewers  %.1f MB
+Sent to viewers  %.1f MB of streams
 From origins     %.1f MB in %s
 First keyframe   %.1f ms median, %.1f ms max (the first viewer waits for the origin)
-HTTP cache       %s from %s
+HTTP cache       %.1f MB sent, %.1f MB fetched from origins
 `, r.Seconds, r.Viewers, r.PacketsLost, float64(r.BytesToViewers)/1e6, float64(r.BytesFromOrigin)/1e6,
 		cli.Plural(r.LivePulls, "pull"), r.FirstKeyP50, r.FirstKeyMax,
-		cli.Plural(int(r.HTTPResponses), "response"), cli.Plural(int(r.HTTPFills), "origin request"))
+		float64(r.HTTPSent)/1e6, float64(r.HTTPFilled)/1e6)
 	if r.Killed > 0 {
 		d.printf("Failover         %s, %s still playing, longest gap %.0f ms\n",
 			cli.Plural(int(r.Killed), "origin kill"), cli.Plural(r.Watching, "viewer"), r.LongestPause)

@@ -31,13 +31,16 @@ var media embed.FS
 // scenes names the clips of the sample cameras.
 var scenes = []string{"harbor", "street", "summit", "weir", "weir-sub"}
 
+// sampleCount is the number of sources: the scenes, the broken camera and the radio station.
+var sampleCount = len(scenes) + 2
+
 const (
 	brokenPath  = "/cam/garage" // a camera that fails, because its source has no such stream
 	stationPath = "/radio/one"
 	ladderPath  = "/cam/ladder" // the main and the sub stream of one camera
 )
 
-// A server is an embedded origin of any kind.
+// A server is an embedded origin of any kind, or an agent.
 type server interface{ Run(context.Context) error }
 
 // addSamples adds the sources that fill the pages: cameras, one of them broken, a ladder, and a radio station.
