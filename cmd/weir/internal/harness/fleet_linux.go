@@ -45,6 +45,9 @@ func StartFleet(t testing.TB, n int, flags ...string) *Fleet {
 	return f
 }
 
+// KeyFile returns the file with the cluster's key.
+func (f *Fleet) KeyFile() string { return f.keyFile }
+
 // Add starts another edge.
 func (f *Fleet) Add(host string, flags ...string) {
 	e := &FleetEdge{AdminClient: AdminClient{f.t, host}, RTSP: "rtsp://" + host + RTSPPort}
