@@ -158,8 +158,11 @@ func countOrigins(all []origin.OriginStatus) string {
 		wasUp, isKnown := group[key]
 		group[key] = isUp && (wasUp || !isKnown)
 	}
-	if len(sources) == 0 {
+	switch {
+	case len(sources) == 0:
 		return countUp(origins, "origin")
+	case len(origins) == 0:
+		return countUp(sources, "source")
 	}
 	return countUp(origins, "origin") + "; " + countUp(sources, "source")
 }
