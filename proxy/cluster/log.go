@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"log"
+	"net"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -43,6 +44,9 @@ func (m *memberlistLogger) Write(b []byte) (int, error) {
 			m.log.Warn("a node uses different keys; give all nodes the same -cluster.key-file",
 				zap.String("said", text))
 		})
+	}
+	if strings.Contains(text, net.ErrClosed.Error()) { // its timers may still fire after the node has left
+		level = zap.DebugLevel
 	}
 	entry := m.log.Check(level, "memberlist")
 	switch {
