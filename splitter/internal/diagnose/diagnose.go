@@ -29,14 +29,19 @@ func refusal(why proxy.Reason, retryAfter time.Duration, detail string) *proxy.R
 	return &proxy.Refusal{Reason: why, RetryAfter: retryAfter, Detail: detail, Err: errors.New(detail)}
 }
 
+// overRefusal is for a viewer that arrives after the end of an event. It may retry, since the encoder may return.
+func overRefusal() *proxy.Refusal {
+	cause := outcome.ErrEventOver
+	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Detail: cause.Error(), Err: cause}
+}
+
 // diagnose returns why a new viewer of a track would get nothing now, or nil if it finds no cause.
 func diagnose(f *live.Feed, m *sdp.Media) *proxy.Refusal {
 	lastMedia, lastVideo := f.LastMedia()
 	name := trackName(m)
 	switch {
 	case f.IsOver():
-		cause := outcome.ErrEventOver
-		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second, Detail: cause.Error(), Err: cause}
+		return overRefusal()
 	case f.State() != live.Up:
 		return refusal(proxy.OriginDown, time.Second,
 			cmp.Or(f.Progress.Status().Reason.Description(), "the source is disconnected"))

@@ -115,6 +115,8 @@ func AwaitStart[T any](ctx context.Context, s *TrackSelection, start func(contex
 	switch {
 	case first != nil || err != nil:
 		return first, err
+	case s.Feed.IsOver():
+		return nil, overRefusal()
 	case s.Feed.State() == live.Ended:
 		return nil, refusal(proxy.OriginDown, time.Second, "the stream has ended")
 	}
