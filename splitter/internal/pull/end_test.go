@@ -75,3 +75,23 @@ func TestStreamThatReturnsIsNotOver(t *testing.T) {
 		}
 	})
 }
+
+// The only origin falls silent. One that has frozen fails its stream soon after the timeout of 1 s.
+func TestSilenceIsReportedUnlessTheEventIsOver(t *testing.T) {
+	for code, want := range map[int]bool{404: false, -1: true, 200: true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			f := startFeed(t, o, testOptions{})
+			f.addViewer()
+			<-time.After(5 * time.Second)
+			o.mu.Lock()
+			o.codes["DESCRIBE"] = code
+			o.mu.Unlock()
+			o.pause(true)
+			<-time.After(1800 * time.Millisecond)
+			if status := f.Progress.Status(); (status.State == stream.Failed) != want {
+				t.Errorf("DESCRIBE gets %d, and the stream is %s", code, status.Label())
+			}
+		})
+	}
+}

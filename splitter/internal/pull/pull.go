@@ -313,9 +313,10 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	}
 	p.outage.cause = err
 	p.end.noteLoss(conn, err, wasStable)
-	var reason stream.FailureReason // after a mere disconnect, or what may be an event's end, the first redial decides
-	mayBeOver := wasStable && p.feed.CanEnd()
-	if !p.outage.hadMedia || (errors.Is(err, live.ErrNoMedia) && !mayBeOver) {
+	var reason stream.FailureReason // after a mere disconnect, the first redial decides
+	isSilent := errors.Is(err, live.ErrNoMedia)
+	p.outage.mayBeOver = isSilent && wasStable && p.feed.CanEnd()
+	if !p.outage.hadMedia || (isSilent && !p.outage.mayBeOver) {
 		reason = stream.NoMedia
 	}
 	p.reportInterruption(reason, err)

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"go.uber.org/zap"
@@ -17,12 +18,13 @@ import (
 // A reconnectState tracks the attempts to replace a lost source. It lasts until media has arrived for stableAfter, so
 // an origin that accepts each pull and then drops it does not count as recovered.
 type reconnectState struct {
-	since    time.Time // zero while there is no outage
-	origin   string    // the origin that was lost
-	failed   string    // the same if it should be tried last, unless it is an edge
-	hadMedia bool      // it had delivered media
-	tries    int
-	cause    error // the last error
+	since     time.Time // zero while there is no outage
+	origin    string    // the origin that was lost
+	failed    string    // the same if it should be tried last, unless it is an edge
+	hadMedia  bool      // it had delivered media
+	mayBeOver bool      // it has fallen silent, which is not reported yet; see delaySilence
+	tries     int
+	cause     error // the last error
 }
 
 // stableAfter is how long media must arrive to end an outage. It is long enough to back off from an origin that drops
@@ -38,6 +40,8 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	p.isRedialing = p.hasHadMedia
 	defer func() { p.isRedialing = false }()
 	defer func() { p.logLoss(p.feed.IsOver()) }()
+	reportSilence := p.delaySilence()
+	defer reportSilence()
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.ReconnectTimeout)
 	if soon := time.Now().Add(min(p.cfg.ReconnectTimeout, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
@@ -68,6 +72,7 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 			p.end.noteRedial(err, proxy.OriginsOf(p.feed.Upstream).Gone)
 		}
 		p.logLoss(p.feed.IsOver())
+		reportSilence()
 		switch {
 		case err == nil:
 			p.feed.Log.Info("source reconnected", zap.String("origin", conn.link.Origin),
@@ -82,6 +87,28 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 			p.reportInterruption(live.ReasonOf(err), err)
 		}
 		p.feed.Log.Debug("redial", zap.Error(err))
+	}
+}
+
+// silenceReportDelay is how long a silent origin has to show that its stream is over.
+const silenceReportDelay = 500 * time.Millisecond
+
+// delaySilence reports a silence that may be the end of an event as a failure, unless the first redial finds that it is
+// one. It does so after silenceReportDelay, or when report is called.
+func (p *reconnectSupervisor) delaySilence() (report func()) {
+	if !p.outage.mayBeOver || p.hasAlternative(p.outage.origin) {
+		return func() {}
+	}
+	cause := p.outage.cause
+	once := sync.OnceFunc(func() {
+		if !p.feed.IsOver() {
+			p.feed.Progress.Interrupted(stream.NoMedia, cause)
+		}
+	})
+	timer := time.AfterFunc(silenceReportDelay, once)
+	return func() {
+		timer.Stop()
+		once()
 	}
 }
 
