@@ -92,6 +92,7 @@ type entry struct {
 	isLive, isDASH bool
 	target         time.Duration
 	partTarget     time.Duration
+	meanDuration   time.Duration // of the last segments
 	rate           proxy.BitRate // declared by the parent, or else the highest that it declares
 	renditions     []*rendition
 	files          []uint64 // keys of Index.files

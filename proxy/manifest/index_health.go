@@ -101,7 +101,8 @@ func (x *Index) NoteGone(name string) {
 }
 
 // LiveSegmentDuration returns the duration of a segment that a live HLS playlist lists, and 0 for any other path. That
-// leaves out parts and DASH segments, whose requests an origin may hold until they exist.
+// leaves out parts and DASH segments, whose requests an origin may hold until they exist. A short segment, as
+// before an advertisement, counts with the mean duration, because its neighbors fill the player's buffer.
 func (x *Index) LiveSegmentDuration(name string) time.Duration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -112,7 +113,7 @@ func (x *Index) LiveSegmentDuration(name string) time.Duration {
 	if m.isDASH || listed.duration <= m.partTarget {
 		return 0
 	}
-	return listed.duration
+	return max(listed.duration, m.meanDuration)
 }
 
 // progressOf returns nil unless name is a live manifest. x.mu must be held.

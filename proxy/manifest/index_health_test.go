@@ -98,7 +98,9 @@ func TestLiveSegmentDuration(t *testing.T) {
 #EXT-X-PART:DURATION=1,URI="part5.ts"
 #EXT-X-PRELOAD-HINT:TYPE=PART,URI="part6.ts"
 `...))
+	x.Add("/uneven/i.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:3.8,\n1.ts\n#EXTINF:0.2,\n2.ts\n"))
 	for name, want := range map[string]time.Duration{
+		"/uneven/1.ts": 3800 * time.Millisecond, "/uneven/2.ts": 2 * time.Second,
 		"/live/1.ts": 4 * time.Second, "/ll/1.ts": 4 * time.Second,
 		"/live/i.m3u8": 0, "/vod/1.ts": 0, "/dash/1.m4s": 0, "/ll/part5.ts": 0, "/ll/part6.ts": 0, "/other/1.ts": 0,
 	} {

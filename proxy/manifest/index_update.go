@@ -75,7 +75,7 @@ func (x *Index) apply(l *listing) (links []Link) {
 	}
 	if len(l.variants) == 0 { // SRS has both kinds of playlist under one path
 		m.isLive, m.isDASH, m.target = l.isLive, l.isDASH, l.target
-		m.partTarget = l.partTarget
+		m.partTarget, m.meanDuration = l.partTarget, l.meanDuration()
 		x.follow(m, l)
 		x.list(m, l.renditions)
 	}

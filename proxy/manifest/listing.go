@@ -132,6 +132,16 @@ func (l *listing) readSegments(h *playlist.HLS) {
 	}
 }
 
+// meanDuration returns that of the last segments of a playlist, or 0 if it has none.
+func (l *listing) meanDuration() (mean time.Duration) {
+	const count = 10
+	last := l.segments[max(0, len(l.segments)-count):]
+	for _, s := range last {
+		mean += s.Length / time.Duration(len(last))
+	}
+	return mean
+}
+
 func (l *listing) readMPD(d *playlist.DASH) {
 	l.isDASH, l.isLive, l.target, l.rate = true, d.Live, d.Segment, proxy.BitRate(d.Bandwidth)
 	l.position, l.hasPosition = PositionOfDASH(d)
