@@ -8,18 +8,21 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"weir/passthrough/report"
 )
+
+func stopOrigin(b *Balancer, i int) {
+	for range 3 {
+		b.recorder.recordProbe(b.table.all()[i], context.DeadlineExceeded, true, time.Millisecond)
+	}
+}
 
 // The origin a is drained and stopped. That is reported only once the drain ends, or one of its paths has no origin.
 func TestStoppedOriginInMaintenance(t *testing.T) {
-	stop := func(b *Balancer, i int) {
-		for range 3 {
-			b.recorder.recordProbe(b.table.all()[i], context.DeadlineExceeded, true, time.Millisecond)
-		}
-	}
 	for name, end := range map[string]func(*Balancer){
 		"the drain ends":     func(b *Balancer) { b.table.drain("a:554", false, time.Now()) },
-		"the other one dies": func(b *Balancer) { stop(b, 1) },
+		"the other one dies": func(b *Balancer) { stopOrigin(b, 1) },
 	} {
 		core, logs := observer.New(zap.WarnLevel)
 		reg := prometheus.NewPedanticRegistry()
@@ -28,7 +31,7 @@ func TestStoppedOriginInMaintenance(t *testing.T) {
 		b.table.setProbing(true)
 		check := func(isInMaintenance bool) {
 			t.Helper()
-			stop(b, 0)
+			stopOrigin(b, 0)
 			isLogged := logs.FilterField(zap.String("origin", "a:554")).Len() > 0
 			isPublished := len(b.states.Events.Recent()) > 0
 			if isLogged == isInMaintenance || isPublished == isInMaintenance {
@@ -44,5 +47,23 @@ func TestStoppedOriginInMaintenance(t *testing.T) {
 		check(true)
 		end(b)
 		check(false)
+	}
+}
+
+func TestAgentThatStopsAfterACrashIsNoMaintenance(t *testing.T) {
+	for _, hasCrashed := range []bool{true, false} {
+		b := NewBalancer(parse(t, "-origin", "rtsp://b"), prometheus.NewRegistry(), zap.NewNop())
+		b.table.setProbing(true)
+		found := rtspAt("10.0.0.1:554")
+		b.Discover([]report.DiscoveredOrigin{found})
+		if hasCrashed {
+			stopOrigin(b, 1)
+		}
+		found.Draining = true
+		b.Discover([]report.DiscoveredOrigin{found})
+		stopOrigin(b, 1)
+		if s := b.Servers()[1]; s.InMaintenance == hasCrashed || !s.Discovered {
+			t.Errorf("after a crash %v: %+v", hasCrashed, s)
+		}
 	}
 }

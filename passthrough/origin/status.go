@@ -148,9 +148,12 @@ func (b *Balancer) status(o *origin) OriginStatus {
 }
 
 // isInMaintenance reports whether o is drained while other origins serve all of its paths. It may then be stopped
-// without an alert. t.mu must be held.
+// without an alert. An agent also drains its origin when it stops, which must not end the alert on a crash. t.mu must
+// be held.
 func (t *originTable) isInMaintenance(o *origin) bool {
-	if o.Source != "" || !o.agent.isDraining() {
+	isReported := o.logged == health.Down || o.logged == health.Ejected
+	isPlanned := o.agent.isDrainedByAPI() || (o.agent.draining && !isReported)
+	if o.Source != "" || !isPlanned {
 		return false
 	}
 	return !slices.ContainsFunc(t.pools, func(p *pool) bool {
