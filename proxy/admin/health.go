@@ -87,7 +87,7 @@ func (a *Admin) Ready() error {
 }
 
 // startupDelay is how long a part may take to become ready without an alert, as while it joins the cluster.
-const startupDelay = 15 * time.Second
+const startupDelay = 20 * time.Second
 
 // Alerts returns an alert for a drain, and then one for each part that is degraded, or is not ready after the start.
 func (a *Admin) Alerts() (all []alert.Alert) {

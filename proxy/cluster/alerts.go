@@ -53,3 +53,8 @@ func crashAlerts(nodes []Node, now time.Time) (all []alert.Alert) {
 func (n *Node) isLost(now time.Time) bool {
 	return n.State == Left && !n.Bye && now.Sub(n.Since) >= crashAlertDelay
 }
+
+// hasJustLeft reports whether a node has left on purpose, within leftNodeTTL. It is expected back, as in an upgrade.
+func hasJustLeft(nodes []Node, now time.Time) bool {
+	return slices.ContainsFunc(nodes, func(n Node) bool { return n.State == Left && !n.isLost(now) })
+}

@@ -8,6 +8,8 @@ import (
 	"github.com/hashicorp/memberlist"
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
+
+	"weir/proxy/proxytest"
 )
 
 func TestOnlyCrashedEdgesHaveAlerts(t *testing.T) {
@@ -61,4 +63,19 @@ func TestCrashIsAWarning(t *testing.T) {
 	f("a late notice", true, never, 0)
 	f("an upgrade", false, gone+100*time.Millisecond, 0)
 	f("an upgrade in the other order", false, gone-100*time.Millisecond, 0)
+}
+
+func TestLastPeerThatLeavesDegradesNothing(t *testing.T) {
+	seed := startNode(t, "seed")
+	n := startNode(t, "n", seed)
+	waitForMembership(t, seed, n)
+	seed.leaveAndWait()
+	proxytest.WaitFor(t, "the seed has left", func() bool { return n.node("seed").Bye })
+	if err := n.Ready(); err != nil {
+		t.Errorf("just after the leave: %v", err)
+	}
+	n.mu.Lock()
+	n.pruneMembers(time.Now().Add(2 * leftNodeTTL))
+	n.mu.Unlock()
+	proxytest.WantDegraded(t, "later", n.Ready(), "no other cluster node")
 }

@@ -28,6 +28,8 @@ func (c *Cluster) Ready() error {
 		return proxy.DegradedError(problem)
 	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil
+	case hasJustLeft(c.Nodes(), time.Now()):
+		return nil
 	case c.seeds.joined.Load():
 		return proxy.DegradedError("no other cluster node is reachable")
 	case c.seeds.timedOut.Load():
