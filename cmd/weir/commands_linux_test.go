@@ -229,6 +229,8 @@ func (r *manualRunner) run(line string) {
 			r.play(host, line)
 		case strings.HasPrefix(line, "ffmpeg -re"):
 			r.startEncoder(host, line)
+		case strings.HasPrefix(line, "weir tail"): // by default, it never exits either
+			r.runToEnd(host, strings.Replace(line, "tail", "tail -follow=false", 1))
 		default:
 			r.runToEnd(host, line)
 		}

@@ -3,6 +3,7 @@
 package cluster
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -38,17 +39,22 @@ func TestRecommendedCheckKeepsAnEdgeWithoutOrigins(t *testing.T) {
 	for _, mode := range []string{"cache", "splitter,cache,passthrough"} {
 		t.Run(mode, func(t *testing.T) {
 			t.Parallel()
-			origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			origin := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Cache-Control", "max-age=3600")
 				w.Write([]byte("media"))
 			}))
-			t.Cleanup(origin.Close)
 			f, agentHost := harness.StartFleet(t, 0), proxytest.Host()
+			origin.Listener.Close()
+			ln, err := net.Listen("tcp", agentHost+":0") // an agent announces its own address
+			proxytest.Must(t, err)
+			origin.Listener = ln
+			origin.Start()
+			t.Cleanup(origin.Close)
 			f.Add(proxytest.Host(), "-mode", mode)
 			e := f.Edges[0]
 			agent := proxytest.Start(t, exec.Command(harness.Binary(t), "agent", "-admin", agentHost+harness.AdminPort,
 				"-http", strings.TrimPrefix(origin.URL, "http://"), "-cluster.listen", agentHost+harness.GossipPort,
-				"-cluster.join", e.Host+harness.GossipPort, "-cluster.key-file", f.KeyFile()))
+				"-cluster.join", e.Host+harness.GossipPort, "-cluster.key-file", f.KeyFile(), "-drain.delay", "0s"))
 			await := func(path, status string) {
 				t.Helper()
 				proxytest.WaitFor(t, path+" responds with "+status, func() bool {
@@ -58,10 +64,10 @@ func TestRecommendedCheckKeepsAnEdgeWithoutOrigins(t *testing.T) {
 			}
 			await("/a.ts", "200")
 			origin.Close()
-			awaitOrigins(t, e.Host, " down ")
+			awaitOrigins(t, e.Host, "1 origin, 0 up")
 			await(check, "200")
 			agent.Signal(syscall.SIGTERM)
-			awaitOrigins(t, e.Host, "draining|no origin")
+			proxytest.Must(t, agent.Wait())
 			await(check, "200")
 			await("/a.ts", "200")
 			proxytest.Must(t, exec.Command(harness.Binary(t), "drain", "-admin", e.Host+harness.AdminPort).Run())

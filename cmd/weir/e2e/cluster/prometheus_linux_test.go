@@ -122,7 +122,7 @@ func (m *monitoredEvent) play(ctx context.Context, folder string) {
 			if get(listed[len(listed)-1]) != nil {
 				m.segments.Add(1)
 			}
-			query = fmt.Sprint("?_HLS_msn=", first+len(listed))
+			query = fmt.Sprintf("?_HLS_msn=%d&_HLS_part=0", first+len(listed)+1)
 		}
 	}
 }
