@@ -21,7 +21,7 @@ type LabelLimiter struct {
 }
 
 // Label returns the metric label value for a path or origin that comes from a request rather than from the
-// configuration. It returns RedactPath(name) for up to MaxLabelValues names at a time, and OverflowLabel for all others.
+// configuration. It returns RedactPath(name) for up to MaxLabelValues names at a time, and otherwise OverflowLabel.
 func (l *LabelLimiter) Label(name string) string {
 	name = RedactPath(name)
 	l.mu.Lock()

@@ -33,13 +33,14 @@ var failureHints = map[proxy.Reason]hint{
 
 // rejectionHint returns the hint for a cause that is a failure only because no player of the stream gets media.
 func rejectionHint(c cause) hint {
+	const orEnded = "the event may have ended, or else "
 	switch {
 	case c.reason != OriginStatus:
 		return hint{fmt.Sprintf("the edge responds with status %d", c.status), "check the viewers' links, and the keys"}
 	case isDenial(c.status):
-		return hint{remedy: "the event may have ended, or else check that it allows this edge, and the files' permissions"}
+		return hint{remedy: orEnded + "check that it allows this edge, and the files' permissions"}
 	}
-	return hint{remedy: "the event may have ended, or else check the packager, which may delete segments too early"}
+	return hint{remedy: orEnded + "check the packager, which may delete segments too early"}
 }
 
 // ViewerAlerts returns an alert for each stream whose viewers are refused at a limit, or fail or wait without a known

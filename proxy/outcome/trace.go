@@ -177,8 +177,8 @@ func (t *Trace) SetSupplier(name string, isPeer bool) {
 // Join records that the request waits for the fill of another one.
 func (t *Trace) Join(leader *Trace) { t.locked(func() { t.leader = leader }) }
 
-// JoinBody names the supplier of leader for a request that reads the body of its fill, and has had no other. Both may be
-// nil.
+// JoinBody names the supplier of leader for a request that reads the body of its fill, and has had no other. leader may
+// be nil.
 func (t *Trace) JoinBody(leader *Trace) {
 	from := leader.upstream()
 	t.locked(func() {

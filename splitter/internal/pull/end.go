@@ -20,7 +20,7 @@ type endDetector struct {
 	feed *live.Feed
 
 	mu        sync.Mutex // a search opens several sessions at once
-	lost      string     // the origin or edge of the lost session; empty while a session plays, or if the feed cannot end
+	lost      string     // the server of the lost session; empty while one plays, or if the feed cannot end
 	wasPeer   bool       // that is an edge
 	isLacking bool       // by the latest response that counts
 	withdraw  func()     // the announcement; may be nil

@@ -162,8 +162,8 @@ func (s *Server) viewerSymptoms(proxied map[string]proxiedStream, isExplained fu
 		if p.isFrozen() && !isExplained(path) && !slices.ContainsFunc(all, isListed) {
 			all = append(all, Alert{
 				Kind: alert.ViewersFailing, Path: path, Reason: "frozen", Since: p.FrozenSince, NeedsLog: true,
-				Message: "viewers fail: the playlist has stopped advancing; the event may have ended, or else check the " +
-					"encoder, and the origin's disk",
+				Message: "viewers fail: the playlist has stopped advancing; the event may have ended, or else check " +
+					"the encoder, and the origin's disk",
 			})
 		}
 	}
