@@ -140,3 +140,8 @@ func TestAttemptsCountForTheLeader(t *testing.T) {
 		wantInLine(t, follower, `"origin":"slow:80","upstream_s":2.000000,"attempts":0`)
 	})
 }
+
+func TestRefusalAfterAnEventIsNoFailure(t *testing.T) {
+	wantInLine(t, refusal("/live/a.flv", 1, proxy.OriginDown, ErrEventOver), `"result":"canceled"`)
+	wantInLine(t, refusal("/live/a.flv", 1, proxy.OriginDown, nil), `"result":"failed"`)
+}

@@ -1,8 +1,16 @@
 package diagnose
 
 import (
+	"context"
+	"errors"
 	"strconv"
 	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy/outcome"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
 )
 
 // Each cause is logged once, up to a limit, and again after the tracks have changed.
@@ -16,5 +24,25 @@ func TestProblemsAreLoggedOncePerCause(t *testing.T) {
 			}
 		}
 		m.Reset()
+	}
+}
+
+// A viewer waits for media in vain, until its timeout or until its packager closes.
+func TestRefusalAfterAnEventNamesItsEnd(t *testing.T) {
+	for name, start := range map[string]func(context.Context) *int{
+		"timeout": func(ctx context.Context) *int { <-ctx.Done(); return nil },
+		"close":   func(context.Context) *int { return nil },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{}, nil), time.Now())
+			f.MarkAway()
+			for _, isOver := range []bool{false, true} {
+				f.SetOver(isOver)
+				_, err := AwaitStart(t.Context(), &TrackSelection{Feed: f, Carried: f.SDP.Media}, start)
+				if err == nil || errors.Is(err, outcome.ErrEventOver) != isOver {
+					t.Errorf("%s, over %v: %v", name, isOver, err)
+				}
+			}
+		})
 	}
 }
