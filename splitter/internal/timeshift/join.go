@@ -19,6 +19,9 @@ const (
 	joinTimeout = 4 * time.Second
 	// minPause is how much longer than the target duration a segment must take to follow a pause.
 	minPause = time.Second
+	// joiningPrefix starts the key of the announcement that a recording is about to write its first segments. Its rank
+	// is the recording's start in Unix milliseconds.
+	joiningPrefix = "timeshift-joining "
 )
 
 // join finds the end of the window, unless in directly follows the rendition's last Input.
@@ -28,7 +31,9 @@ func (r *Recording) join(ctx context.Context, t *recordedRendition, in *Input) {
 		r.findEnd(ctx, t, in)
 		isHandedOver := t.isInherited(in) && in.Sequence <= t.last.sequence() // the muxer has all that may be missing
 		if isInCluster && !isHandedOver {
+			withdraw := r.archive.cfg.Directory.Announce(joiningPrefix+r.stream, r.rank())
 			r.awaitEnd(ctx, t, in, r.since)
+			time.AfterFunc(announceDelay, withdraw) // by then, the other edges know its file
 		}
 	case isInCluster && time.Now().After(t.dueAt):
 		own := t.last
@@ -47,11 +52,21 @@ func (r *Recording) awaitEnd(ctx context.Context, t *recordedRendition, in *Inpu
 	isRecording := func(l *listing) bool { return !l.isLate() && slices.ContainsFunc(l.files, isOpen) }
 	for wait := announceDelay - time.Since(at); proxy.Sleep(ctx, wait); wait = peerRetryInterval {
 		r.findEnd(ctx, t, in)
-		if !r.archive.hasListing(r.stream, isRecording) || time.Now().After(deadline) {
+		hasRival := r.archive.hasListing(r.stream, isRecording) || r.followsJoiningRecording()
+		if !hasRival || time.Now().After(deadline) {
 			r.findEnd(ctx, t, in) // listings arrive in the background, so this one may be newer
 			return
 		}
 	}
+}
+
+func (r *Recording) rank() uint64 { return uint64(r.since.UnixMilli()) }
+
+// followsJoiningRecording reports whether an earlier recording at another edge waits for the end of the window too. If
+// both went on at once, neither would know the other's segments, and their numbers would recur.
+func (r *Recording) followsJoiningRecording() bool {
+	isEarlier := func(h proxy.Holder) bool { return h.Rank < r.rank() }
+	return slices.ContainsFunc(r.archive.cfg.Directory.Holders(joiningPrefix+r.stream), isEarlier)
 }
 
 // findEnd updates what a rendition knows about the end of the window.

@@ -135,3 +135,25 @@ func TestRenditionThatEndsEarlyShiftsNothing(t *testing.T) {
 		second.finish(1)
 	})
 }
+
+// Edge a resumes from a stall, and takes the stream back with a new packager. Its stand-in has been waiting for the end
+// of a's first recording, and a would not see in time what it then writes.
+func TestNewRecordingFollowsAStandInThatStillWaits(t *testing.T) {
+	for delay := time.Second; delay < 2*time.Second; delay += 70 * time.Millisecond {
+		t.Run(delay.String(), func(t *testing.T) {
+			withRivalry(t, "1/1@0 2/1@2 3/2@5 4/3@7", func(t *testing.T, r *rivalry) {
+				r.a.latency, r.b.latency = 20*time.Millisecond, 20*time.Millisecond
+				second := standIn(t, r.b, 100)
+				var wg sync.WaitGroup
+				wg.Go(func() { second.finish(1) })
+				proxy.Sleep(t.Context(), 2*time.Second)
+				third := newCamera(t, r.a.Archive, 0)
+				third.in.Sequence = 200
+				proxy.Sleep(t.Context(), delay)
+				r.first.finish(0)
+				third.finish(1)
+				wg.Wait()
+			})
+		})
+	}
+}

@@ -63,6 +63,8 @@ func (e *testEdge) Announce(key string, rank uint64) func() {
 
 func (e *testEdge) AwaitAnnouncements(context.Context) {}
 
+func (e *testEdge) Holders(key string) []proxy.Holder { return e.AllHolders(key) }
+
 func (e *testEdge) AllHolders(key string) (holders []proxy.Holder) {
 	e.cluster.mu.Lock()
 	defer e.cluster.mu.Unlock()
