@@ -43,7 +43,7 @@ Cluster  -cluster.join HOST         another edge
          -cluster.listen :7946      gossip address
 Config   -config FILE               flags in YAML; or set WEIR_SOURCE etc.
          -mode cache                default: splitter,cache,passthrough
-Health   for load balancers; keeps an edge that is full or has lost its origins:
+Health   for load balancers; keeps an edge that is full or has no origin:
   http://HOST:8080/.well-known/weir/readyz?exclude=overload&exclude=passthrough
 `
 
