@@ -65,10 +65,11 @@ func TestPartitionHeals(t *testing.T) {
 func TestOwnerAcrossNodes(t *testing.T) {
 	t.Parallel()
 	all := startNodesWith(t, 3, probingTuning())
-	agent := nodeConfig{name: "agent", join: all[:1], identity: Identity{Role: Origin, Modes: []string{"cache"}}}.build(
-		t).run()
-	splitter := nodeConfig{name: "only-splitter", join: all[:1],
-		identity: Identity{Role: Edge, Modes: []string{"splitter"}}}.build(t).run()
+	join := func(name string, id Identity) *testNode { // it must probe, since gossip about a death may miss it
+		return nodeConfig{name: name, join: all[:1], identity: id, tuning: probingTuning()}.build(t).run()
+	}
+	agent := join("agent", Identity{Role: Origin, Modes: []string{"cache"}})
+	splitter := join("only-splitter", Identity{Role: Edge, Modes: []string{"splitter"}})
 	all = append(all, agent, splitter)
 	waitForMembership(t, all...)
 	// agreed waits until all nodes agree, and returns the set of owners.
