@@ -41,6 +41,7 @@ type standbySink struct {
 	joinedAt moment.Time   // of the first packet
 	meeting  chan struct{} // passes from the old connection to the new one at a keyframe
 	oldKey   uint32        // the timestamp at which the old one has last waited; guarded by its mu
+	waitEnd  moment.Time   // of that wait, at the latest
 
 	decide    sync.Once // switches, or rules that out
 	isActive  atomic.Bool
@@ -166,9 +167,10 @@ func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
 	return track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
 }
 
+// isOldSilent reports whether the old connection has stalled. Its wait for the new one does not count.
 func (k *standbySink) isOldSilent(now time.Time) bool {
 	last, _ := k.old.lastDelivery()
-	return now.Sub(last) > maxOldSilence
+	return now.Sub(last) > maxOldSilence && now.Sub(k.waitEnd.Load()) > maxOldSilence
 }
 
 // hasSettled reports whether the new connection is past the server's GOP cache, as far as that matters.
@@ -209,6 +211,7 @@ func (k *standbySink) takesOverAt(track int, pkt []byte, now time.Time) bool {
 		return false
 	}
 	k.oldKey = rtp.Timestamp(pkt)
+	k.waitEnd.Store(time.Now().Add(maxSkew))
 	select {
 	case k.meeting <- struct{}{}:
 		return true

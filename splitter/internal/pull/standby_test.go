@@ -11,6 +11,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/moment"
 	"weir/proxy/rtp"
+	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
@@ -87,6 +88,67 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 	}
 }
 
+// The old connection may wait at a keyframe that the new one lets pass. That wait and the interval before it are not
+// the silence of a source that has stalled.
+func TestSwitchIsExactWheneverItBegins(t *testing.T) {
+	const frames, gop, interval = 25, 5, 200 * time.Millisecond
+	for joinAt := gop; joinAt < 2*gop; joinAt++ {
+		synctest.Test(t, func(t *testing.T) {
+			f, began := newUpFeed(t, testOptions{}, newFakeOrigin().upstream()), time.Now()
+			connect := func() *upstreamSession {
+				return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
+			}
+			old := connect()
+			old.flow, old.isSuccessor = f.Attach(f.SDP), true
+			k := connect().newStandby(old)
+			send := func(to live.Sink, first int, lag time.Duration) {
+				for n := first; n < frames; n++ {
+					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
+					to.Packet(k.video, videoFrame(&f.SDP.Media[k.video], n, gop), time.Now())
+				}
+			}
+			var wg sync.WaitGroup
+			wg.Go(func() { send(old, 0, 0) })
+			proxy.Sleep(t.Context(), interval/2)
+			reader := f.Flow.NewReader()
+			reader.Start(f.Flow.FindStart(flow.StartBurst, time.Now()))
+			old.successor.Store(k)
+			send(k, joinAt, -interval/4)
+			wg.Wait()
+			f.Flow.End(time.Now())
+
+			var want []byte
+			for n := range frames {
+				want = append(want, byte(n))
+			}
+			if got := frameNumbers(&reader); !bytes.Equal(got, want) || !k.isActive.Load() {
+				t.Errorf("from frame %d: viewers get the frames %d; switched: %v", joinAt, got, k.isActive.Load())
+			}
+		})
+	}
+}
+
+// videoFrame returns frame n of an H.264 track with 5 frames per second.
+func videoFrame(m *sdp.Media, n, gop int) []byte {
+	slice := []byte{0x41, 0x9a, byte(n)}
+	if n%gop == 0 {
+		slice = []byte{0x65, 0x88, byte(n)}
+	}
+	pkt := livetest.RTPPacket(byte(m.PayloadType)|0x80, n, slice)
+	binary.BigEndian.PutUint32(pkt[4:], uint32(n*18000))
+	return pkt
+}
+
+// frameNumbers returns the numbers of the frames of videoFrame that a reader has.
+func frameNumbers(reader *flow.Reader) (all []byte) {
+	for pkt, _ := reader.Packet(); pkt != nil; pkt, _ = reader.Packet() {
+		if p := rtp.Payload(pkt); len(p) == 3 {
+			all = append(all, p[2])
+		}
+	}
+	return all
+}
+
 // Duplicate pulls may merge before either has had a frame.
 func TestSwitchBeforeFirstFrameRepeatsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -123,13 +185,7 @@ func TestSwitchInMidGOPWaitsForAKeyframe(t *testing.T) {
 		k := connect().newStandby(old)
 		send := func(to live.Sink, first, last int) {
 			for n := first; n <= last; n++ {
-				slice := []byte{0x41, 0x9a, byte(n)}
-				if n%gop == 0 {
-					slice = []byte{0x65, 0x88, byte(n)}
-				}
-				pkt := livetest.RTPPacket(byte(f.SDP.Media[k.video].PayloadType)|0x80, n, slice)
-				binary.BigEndian.PutUint32(pkt[4:], uint32(n*18000))
-				to.Packet(k.video, pkt, time.Now())
+				to.Packet(k.video, videoFrame(&f.SDP.Media[k.video], n, gop), time.Now())
 			}
 		}
 		send(old, 0, 0)
@@ -144,12 +200,7 @@ func TestSwitchInMidGOPWaitsForAKeyframe(t *testing.T) {
 		send(old, 1, gop)
 		wg.Wait()
 		f.Flow.End(time.Now())
-		var got []byte
-		for pkt, _ := reader.Packet(); pkt != nil; pkt, _ = reader.Packet() {
-			if p := rtp.Payload(pkt); len(p) == 3 {
-				got = append(got, p[2])
-			}
-		}
+		got := frameNumbers(&reader)
 		if want := []byte{0, gop, gop + 1}; !bytes.Equal(got, want) {
 			t.Errorf("viewers get the frames %d, want %d", got, want)
 		}
