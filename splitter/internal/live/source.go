@@ -158,6 +158,8 @@ type OpenSourceOptions struct {
 	// OnFound is set if the link leads to an RTMP -origin, which may lack the stream. The source calls it at the first
 	// sign of the stream, which may precede its tracks by a whole GOP.
 	OnFound func()
+	// OnHandshake is called when such an origin has completed the RTMP handshake. It may be nil.
+	OnHandshake func()
 	// TracksTimeout, if set, makes the source wait for that sign until its context is done, and not only for Timeout.
 	// It then limits the wait for the tracks.
 	TracksTimeout time.Duration

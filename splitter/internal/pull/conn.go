@@ -103,7 +103,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
 		Credential: s.credential, TracksTimeout: s.tracksTimeout, Draining: s.draining,
-		OnMayBurst: func() { s.mayBurst = true },
+		OnMayBurst: func() { s.mayBurst = true }, OnHandshake: func() { p.end.noteHandshake(s.link.Origin) },
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -23,6 +23,7 @@ type endDetector struct {
 	lost      string     // the server of the lost session; empty while one plays, or if the feed cannot end
 	wasPeer   bool       // that is an edge
 	isLacking bool       // by the latest response that counts
+	isAssumed bool       // the end follows from the silence of an RTMP origin, which may also have frozen
 	withdraw  func()     // the announcement; may be nil
 }
 
@@ -33,15 +34,35 @@ func (d *endDetector) noteLoss(conn *upstreamSession, err error, wasStable bool)
 	}
 	// SRS says nothing when an encoder leaves.
 	isSilent := conn.isRTMPOrigin() && (errors.Is(err, live.ErrNoMedia) || errors.Is(err, errStalled))
-	hasEnded := isRemoteError(err) || (isSilent && wasStable)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.lost, d.wasPeer = conn.link.Origin, conn.isPeer()
 	d.isLacking = false
+	d.isAssumed = isSilent && wasStable
+	hasEnded := isRemoteError(err) || d.isAssumed
 	if d.wasPeer {
 		hasEnded = d.isAnnounced()
 	}
 	d.setOver(hasEnded)
+}
+
+// noteHandshake records that an RTMP origin responds. Whether it lacks the stream takes a timeout to find out.
+func (d *endDetector) noteHandshake(origin string) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isAssumed && d.lost == origin {
+		d.isAssumed = false
+		d.setOver(true)
+	}
+}
+
+// dropAssumption takes back the end of a stream at an origin that has not responded since it fell silent.
+func (d *endDetector) dropAssumption() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.isAssumed && d.lost != "" {
+		d.setOver(false)
+	}
 }
 
 // noteResponse records how a server has responded to a request for the stream. If the stream came from another edge,
@@ -56,6 +77,7 @@ func (d *endDetector) noteResponse(conn *upstreamSession, err error) {
 	defer d.mu.Unlock()
 	switch {
 	case d.lost == conn.link.Origin:
+		d.isAssumed = false
 		d.isLacking = isLacking
 		d.setOver(isLacking)
 	case d.lost != "" && d.wasPeer && isLacking:

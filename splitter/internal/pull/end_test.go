@@ -1,12 +1,19 @@
 package pull
 
 import (
+	"context"
+	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/proxy/search"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
 )
 
 // A configuredPool is an originPool whose paths are configured sources.
@@ -95,3 +102,76 @@ func TestSilenceIsReportedUnlessTheEventIsOver(t *testing.T) {
 		})
 	}
 }
+
+// A fadingSession is an RTMP session that delivers until isSilent is set.
+type fadingSession struct {
+	rtmpSession
+	isSilent *atomic.Bool
+}
+
+func (s fadingSession) Run(ctx context.Context, to live.Sink) error {
+	for n := 0; proxy.Sleep(ctx, 200*time.Millisecond); n++ {
+		if !s.isSilent.Load() {
+			to.Packet(0, videoFrame(&s.Description().Media[0], n, 5), time.Now())
+		}
+	}
+	return ctx.Err()
+}
+
+// The streams of an RTMP origin fall silent at once, so their redials are staggered. SRS does that when the encoders
+// leave, and still completes handshakes. A frozen origin does not.
+func TestSilentRTMPOriginMustRespond(t *testing.T) {
+	const streams, timeout = 50, 5 * time.Second
+	for _, isFrozen := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			o := &rtmpOrigins{t: t}
+			var isSilent atomic.Bool
+			open := func(ctx context.Context, _ *proxy.Link, opt live.OpenSourceOptions) (live.Source, error) {
+				if isSilent.Load() && isFrozen {
+					proxy.Sleep(ctx, opt.Timeout)
+					return nil, live.ErrHandshake
+				}
+				opt.OnHandshake()
+				if isSilent.Load() {
+					proxy.Sleep(ctx, opt.Timeout)
+					return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNotSent}
+				}
+				opt.OnFound()
+				return fadingSession{rtmpSession{origins: o}, &isSilent}, nil
+			}
+			u := New(Config{Open: open, Timeout: timeout, ReconnectTimeout: time.Minute})
+			r := livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: onlyRTMPOrigin{o}}, livetest.NoBatch)
+			for i := range streams {
+				f, err := r.Open(t.Context(), live.StreamKey{Path: fmt.Sprint("/", i)})
+				proxytest.Must(t, err)
+				defer f.Hold()()
+			}
+			<-time.After(3 * time.Second)
+			isSilent.Store(true)
+			failed := map[string]bool{}
+			for end := time.Now().Add(timeout + 2*time.Second); time.Now().Before(end); {
+				<-time.After(10 * time.Millisecond)
+				for _, s := range r.Running() {
+					if s.Status.State == stream.Failed {
+						failed[s.Path] = true
+					}
+				}
+			}
+			if (isFrozen && len(failed) != streams) || (!isFrozen && len(failed) != 0) {
+				t.Errorf("frozen %v: %d of %d streams have failed", isFrozen, len(failed), streams)
+			}
+		})
+	}
+}
+
+// onlyRTMPOrigin has just the origin a, whose failures it ignores.
+type onlyRTMPOrigin struct{ *rtmpOrigins }
+
+func (o onlyRTMPOrigin) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	link, err := o.rtmpOrigins.DialRTSP(ctx, w)
+	link.Search.Pool, link.Fail = o, func(error) {}
+	return link, err
+}
+
+func (onlyRTMPOrigin) Candidates() []search.Candidate { return []search.Candidate{{Name: "a"}} }
+func (onlyRTMPOrigin) RecordFailure(string, error)    {}

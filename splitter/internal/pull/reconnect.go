@@ -40,8 +40,6 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	p.isRedialing = p.hasHadMedia
 	defer func() { p.isRedialing = false }()
 	defer func() { p.logLoss(p.feed.IsOver()) }()
-	reportSilence := p.delaySilence()
-	defer reportSilence()
 	lost := p.outage.since
 	deadline := lost.Add(p.cfg.ReconnectTimeout)
 	if soon := time.Now().Add(min(p.cfg.ReconnectTimeout, p.cfg.Timeout)); p.outage.hadMedia && soon.After(deadline) {
@@ -65,6 +63,7 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 			return nil
 		}
 		p.outage.tries++
+		reportSilence := p.delaySilence()
 		credential := p.feed.Credential()
 		conn, err := p.redial(ctx)
 		p.feed.NoteFailure(credential, err)
@@ -94,13 +93,15 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 const silenceReportDelay = 500 * time.Millisecond
 
 // delaySilence reports a silence that may be the end of an event as a failure, unless the first redial finds that it is
-// one. It does so after silenceReportDelay, or when report is called.
+// one. It does so silenceReportDelay after the start of that redial, or when report is called.
 func (p *reconnectSupervisor) delaySilence() (report func()) {
-	if !p.outage.mayBeOver || p.hasAlternative(p.outage.origin) {
+	isDue := p.outage.mayBeOver && p.outage.tries == 1
+	if !isDue || p.hasAlternative(p.outage.origin) {
 		return func() {}
 	}
 	cause := p.outage.cause
 	once := sync.OnceFunc(func() {
+		p.end.dropAssumption()
 		if !p.feed.IsOver() {
 			p.feed.Progress.Interrupted(stream.NoMedia, cause)
 		}

@@ -90,6 +90,9 @@ func (c *client) open(ctx context.Context, nc net.Conn) error {
 	if _, _, err := handshake.DoClient(c.conn, false, false); err != nil {
 		return fmt.Errorf("%w: %w", live.ErrHandshake, cause(ctx, err))
 	}
+	if c.onHandshake != nil {
+		c.onHandshake()
+	}
 	if err := c.createStream(withQuery(c.app, c.auth), withQuery(c.tcURL(), c.auth)); err != nil {
 		return fmt.Errorf("RTMP connect: %w", cause(ctx, err))
 	}

@@ -24,6 +24,7 @@ type endpoint struct {
 	page, swf    string      // pageUrl and swfUrl; may be empty
 	isSource     bool        // the stream is played, not published
 	isOrigin     bool        // the server is an -origin
+	onHandshake  func()      // may be nil
 }
 
 // keyUnescaper decodes the only characters of a stream key that a URL cannot hold as they are.

@@ -25,7 +25,9 @@ func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) 
 	}
 	waiting, cancel := context.WithTimeout(ctx, o.Timeout)
 	defer cancel()
-	s, err := requestStream(waiting, l, originEndpoint(l), o)
+	from := originEndpoint(l)
+	from.onHandshake = o.OnHandshake
+	s, err := requestStream(waiting, l, from, o)
 	if err != nil {
 		return nil, originError(l, err)
 	}

@@ -28,9 +28,14 @@ func TestAnswersOfOriginsWithoutTheStream(t *testing.T) {
 	f := func(want string, serve func(*dialog)) {
 		t.Helper()
 		link := livetest.Dial(t, t.Context(), listen(t, serve)+"/live/a?k=1")
+		hasResponded := false
 		_, err := Open(t.Context(), link, live.OpenSourceOptions{
 			Timeout: proxytest.Timeout, OnFound: func() { t.Error("the stream was found") },
+			OnHandshake: func() { hasResponded = true },
 		})
+		if !hasResponded {
+			t.Error("the handshake was not reported")
+		}
 		e, ok := errors.AsType[*live.SourceError](err)
 		if !ok || !e.IsStreamOnly {
 			t.Fatalf("%v counts against the origin, want %s", err, want)
