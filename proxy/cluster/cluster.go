@@ -265,7 +265,7 @@ func (c *Cluster) leave(list *memberlist.Memberlist) {
 	if c.upstream != nil {
 		c.upstream.http.CloseIdleConnections()
 	}
-	if c.members.alive.Load() > 1 {
+	if c.members.alive.Load() > 1 && !c.opt.IsEmbedded {
 		c.flush()
 		if err := list.Leave(c.tuning.leaveTimeout); err != nil {
 			c.log.Debug("the leave message may not have been delivered", zap.Error(err))

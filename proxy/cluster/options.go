@@ -43,6 +43,8 @@ type Options struct {
 	// RequireTLS refuses to share with edges of older releases, which use unencrypted connections and do not
 	// authenticate their responses.
 	RequireTLS bool
+	// IsEmbedded says that all nodes run in this process and stop together. None then takes time to announce its leave.
+	IsEmbedded bool
 }
 
 // Flags defines the cluster's flags on fs.

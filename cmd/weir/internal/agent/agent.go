@@ -131,6 +131,9 @@ func (c *Config) identity() cluster.Identity {
 	return id
 }
 
+// EmbedCluster sets [cluster.Options.IsEmbedded].
+func (c *Config) EmbedCluster() { c.cluster.IsEmbedded = true }
+
 // An Agent holds the components of a weir agent process.
 type Agent struct {
 	log         *zap.Logger

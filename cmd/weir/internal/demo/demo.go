@@ -157,22 +157,17 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 		defer close(nodeDone)
 		nodeErr = d.node.Run(ctx, signals)
 	})
-	var sig os.Signal
 	select {
 	case <-ctx.Done():
-	case sig = <-in.Signals:
+	case sig := <-in.Signals:
+		signals <- sig
 	case <-nodeDone: // a part failed
 	}
 	report := d.report()
 	stopViewers()
-	printErr := d.printReport(report)
-	stopAgents() // before the edge, since nodes that all leave at once wait for each other until a timeout
-	if sig != nil {
-		signals <- sig
-	}
 	go forwardSignals(in.Signals, signals, nodeDone)
 	stopNode()
-	return errors.Join(nodeErr, printErr)
+	return errors.Join(nodeErr, d.printReport(report))
 }
 
 // present prints the URLs once they work, and then runs the viewers and shows the failover or the drain.

@@ -45,6 +45,7 @@ func (d *demo) enableGossip(c *edge.Config, log *zap.Logger) {
 		return
 	}
 	d.keyFile = file
+	c.EmbedCluster()
 	c.SetDefault("cluster.listen", freeLoopbackPort)
 	c.SetDefault("cluster.key-file", file)
 	c.SetDefault("cluster.name", "edge")
@@ -72,6 +73,7 @@ func (d *demo) addAgents(version string) error {
 	for i, o := range d.origins {
 		c := agent.NewConfig() // is not parsed, because the environment is meant for the edge
 		c.Version = version
+		c.EmbedCluster()
 		for name, value := range map[string]string{
 			"rtsp": strings.TrimPrefix(o.URL(), "rtsp://"), "http": strings.TrimPrefix(o.HTTPURL(), "http://"),
 			"admin": freeLoopbackPort, "cluster.listen": freeLoopbackPort, "cluster.name": originName(i),

@@ -207,6 +207,9 @@ func (c *Config) modeChain() []string {
 	return l
 }
 
+// EmbedCluster sets [cluster.Options.IsEmbedded].
+func (c *Config) EmbedCluster() { c.cluster.IsEmbedded = true }
+
 // customChain returns the custom modes in -mode.
 func (c *Config) customChain() []string {
 	return slices.DeleteFunc(c.modeChain(), func(m string) bool { return c.customModes[m] == nil })
