@@ -40,6 +40,11 @@ func (c *StreamCounters) Label() string { return c.label }
 // IsReleased reports whether the stream has given its label back.
 func (c *StreamCounters) IsReleased() bool { return c.overflow.Load() != nil }
 
+// isUnusedAt reports whether the stream had ended by the given time. streamMetricsCollector.mu must be held.
+func (c *StreamCounters) isUnusedAt(at time.Time) bool {
+	return c.feeds == 0 && c.VODViewers.Load() == 0 && !c.usedUntil.After(at)
+}
+
 func (c *StreamCounters) current() *StreamCounters {
 	if overflow := c.overflow.Load(); overflow != nil {
 		return overflow
@@ -115,13 +120,27 @@ func (m *streamMetricsCollector) withLabel(label string) *StreamCounters {
 	return c
 }
 
+// limitRemovedSources counts the labels of removed sources toward the limit. It follows a call of Registry.Counters for
+// each source, which is thus in use.
+func (m *streamMetricsCollector) limitRemovedSources() {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	now := time.Now()
+	for label, c := range m.byLabel {
+		if label != proxy.OverflowLabel && c.isUnusedAt(now) {
+			m.limited[label] = c
+		}
+	}
+	for len(m.limited) > proxy.MaxLabelValues && m.freeLabel() {
+	}
+}
+
 // freeLabel removes the series of the stream that ended first, and reports whether there is one. m.mu must be held.
 func (m *streamMetricsCollector) freeLabel() bool {
 	var oldest *StreamCounters
 	before := time.Now()
 	for _, c := range m.limited {
-		isUnused := c.feeds == 0 && c.VODViewers.Load() == 0
-		if isUnused && !c.usedUntil.After(before) {
+		if c.isUnusedAt(before) {
 			oldest, before = c, c.usedUntil
 		}
 	}

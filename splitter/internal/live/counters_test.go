@@ -3,6 +3,7 @@ package live_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -76,6 +77,37 @@ func TestEndedStreamsGiveTheirLabelsBack(t *testing.T) {
 		}
 		if label := open("/one-too-many").Counters.Label(); label != proxy.OverflowLabel {
 			t.Errorf("a stream has taken the label %s, although all are in use", label)
+		}
+	})
+}
+
+// configuredSources is an upstream with only these sources.
+type configuredSources struct {
+	proxy.Upstream
+	proxy.NoOrigins
+	paths []string
+}
+
+func (s *configuredSources) Sources() []string       { return s.paths }
+func (s *configuredSources) Source(path string) bool { return slices.Contains(s.paths, path) }
+
+// Each event has a source that is removed afterward. The camera is never watched, and keeps its series.
+func TestRemovedSourcesGiveTheirLabelsBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		reg, sources := prometheus.NewPedanticRegistry(), &configuredSources{paths: []string{"/cam"}}
+		r := livetest.NewRegistry(t, live.RegistryConfig{Metrics: reg, Upstream: sources}, livetest.NoBatch)
+		r.Counters("/cam").Sent(7)
+		const n = 2 * proxy.MaxLabelValues
+		for i := range n {
+			path := fmt.Sprint("/event/", i)
+			sources.paths = []string{"/cam", path}
+			r.Counters(path).Sent(1)
+		}
+		sources.paths = []string{"/cam"}
+		<-time.After(time.Hour)
+		byLabel, total := sentBytes(t, reg)
+		if len(byLabel) != proxy.MaxLabelValues+2 || byLabel["/cam"] != 7 || total != n+7 {
+			t.Errorf("%d series, %v bytes of the camera, and %v in total", len(byLabel), byLabel["/cam"], total)
 		}
 	})
 }

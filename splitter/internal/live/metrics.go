@@ -135,6 +135,7 @@ func (m *streamMetricsCollector) Collect(to chan<- prometheus.Metric) {
 			m.reg.Counters(path)
 		}
 	}
+	m.limitRemovedSources()
 	viewers, away := map[*StreamCounters]int64{}, map[*StreamCounters]float64{}
 	for _, f := range m.reg.Streams() {
 		if !f.IsOpen() {
