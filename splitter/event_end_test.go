@@ -2,6 +2,7 @@ package splitter_test
 
 import (
 	"context"
+	"net"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -55,18 +56,23 @@ func TestEveryEdgeKnowsThatAnEventIsOver(t *testing.T) {
 	})
 }
 
+// notFoundIf returns an override for a scriptedOrigin that responds with 404 while isGone.
+func notFoundIf(isGone func() bool) func(*wire.Request) []byte {
+	return func(req *wire.Request) []byte {
+		if !isGone() {
+			return nil
+		}
+		return []byte("RTSP/1.0 404 Not Found\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n\r\n")
+	}
+}
+
 // One edge pulls from the origin, and the other from that edge. The origin ends the stream, or dies.
 func TestEveryEdgeKnowsThatAnOriginHasEndedAnEvent(t *testing.T) {
 	for _, isOver := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newSimCluster(t, 0)
 			var hasEnded atomic.Bool
-			c.origin.override = func(req *wire.Request) []byte {
-				if !hasEnded.Load() {
-					return nil
-				}
-				return []byte("RTSP/1.0 404 Not Found\r\nCSeq: " + req.Header.Get("CSeq") + "\r\n\r\n")
-			}
+			c.origin.override = notFoundIf(hasEnded.Load)
 			edges := []*simEdge{c.add("a"), c.add("b")}
 			for _, e := range edges {
 				e.watch(t, "/cam")
@@ -86,6 +92,51 @@ func TestEveryEdgeKnowsThatAnOriginHasEndedAnEvent(t *testing.T) {
 						t.Errorf("at %s, the stream is %s; want over %v", e.name, state, isOver)
 					}
 				}
+			}
+		})
+	}
+}
+
+// A mutableConn discards what is written while isMuted is set.
+type mutableConn struct {
+	net.Conn
+	isMuted *atomic.Bool
+}
+
+func (c mutableConn) Write(b []byte) (int, error) {
+	if c.isMuted.Load() {
+		b = nil
+	}
+	return c.Conn.Write(b)
+}
+
+// The origin falls silent, so both edges time out at once, and the second hears of the end only during its redial. If
+// the origin still has the stream, both fail.
+func TestEveryEdgeKnowsThatASilentEventIsOver(t *testing.T) {
+	for _, isOver := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newSimCluster(t, 0)
+			c.dialDelay = time.Second
+			var isSilent atomic.Bool
+			c.origin.play = func(conn net.Conn) { c.play(mutableConn{conn, &isSilent}) }
+			c.origin.override = notFoundIf(func() bool { return isOver && isSilent.Load() })
+			edges := []*simEdge{c.add("a"), c.add("b")}
+			for _, e := range edges {
+				e.watch(t, "/cam")
+			}
+			<-time.After(5 * time.Second)
+			isSilent.Store(true)
+			failed := map[string]bool{}
+			for range 700 {
+				<-time.After(10 * time.Millisecond)
+				for _, e := range edges {
+					if e.Running()[0].Status.State == stream.Failed {
+						failed[e.name] = true
+					}
+				}
+			}
+			if (isOver && len(failed) != 0) || (!isOver && len(failed) != len(edges)) {
+				t.Errorf("over %v: the stream has failed at %v", isOver, failed)
 			}
 		})
 	}

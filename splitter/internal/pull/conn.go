@@ -42,6 +42,7 @@ type upstreamSession struct {
 	onFound        func()        // see live.OpenSourceOptions
 	tracksTimeout  time.Duration // likewise
 	draining       chan struct{} // likewise
+	handshake      time.Duration // how long that has taken at an RTMP origin
 	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
 	mayBurst       bool          // see live.OpenSourceOptions.OnMayBurst
 	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
@@ -97,13 +98,18 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	if !s.isPeer() {
 		s.noteVerdictTTL(live.VerdictTTL)
 	}
+	began := time.Now()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: !s.wantsGOPCache(),
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
 		Credential: s.credential, TracksTimeout: s.tracksTimeout, Draining: s.draining,
-		OnMayBurst: func() { s.mayBurst = true }, OnHandshake: func() { p.end.noteHandshake(s.link.Origin) },
+		OnMayBurst: func() { s.mayBurst = true },
+		OnHandshake: func() {
+			s.handshake = time.Since(began)
+			p.end.noteHandshake(s.link.Origin)
+		},
 	})
 	if err != nil {
 		if ctx.Err() != nil && !isRemoteError(err) && !errors.Is(err, ctx.Err()) {

@@ -56,11 +56,17 @@ func (d *endDetector) noteHandshake(origin string) {
 	}
 }
 
-// dropAssumption takes back the end of a stream at an origin that has not responded since it fell silent.
-func (d *endDetector) dropAssumption() {
+// review revises the decision while a redial is pending. The edge that pulls from the origin has timed out at the same
+// time as this one, so its announcement follows the loss. An RTMP origin without a handshake has frozen.
+func (d *endDetector) review() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.isAssumed && d.lost != "" {
+	switch {
+	case d.lost == "":
+		return
+	case d.wasPeer && d.isAnnounced():
+		d.setOver(true)
+	case d.isAssumed:
 		d.setOver(false)
 	}
 }

@@ -122,7 +122,7 @@ func (s fadingSession) Run(ctx context.Context, to live.Sink) error {
 // leave, and still completes handshakes. A frozen origin does not.
 func TestSilentRTMPOriginMustRespond(t *testing.T) {
 	const streams, timeout = 50, 5 * time.Second
-	for _, isFrozen := range []bool{false, true} {
+	f := func(isFrozen bool, roundTrip time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
 			o := &rtmpOrigins{t: t}
 			var isSilent atomic.Bool
@@ -131,6 +131,7 @@ func TestSilentRTMPOriginMustRespond(t *testing.T) {
 					proxy.Sleep(ctx, opt.Timeout)
 					return nil, live.ErrHandshake
 				}
+				proxy.Sleep(ctx, roundTrip)
 				opt.OnHandshake()
 				if isSilent.Load() {
 					proxy.Sleep(ctx, opt.Timeout)
@@ -162,6 +163,9 @@ func TestSilentRTMPOriginMustRespond(t *testing.T) {
 			}
 		})
 	}
+	f(true, 0)
+	f(false, 0)
+	f(false, 800*time.Millisecond)
 }
 
 // onlyRTMPOrigin has just the origin a, whose failures it ignores.

@@ -316,6 +316,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 	var reason stream.FailureReason // after a mere disconnect, the first redial decides
 	isSilent := errors.Is(err, live.ErrNoMedia)
 	p.outage.mayBeOver = isSilent && wasStable && p.feed.CanEnd()
+	p.outage.handshake = conn.handshake
 	if !p.outage.hadMedia || (isSilent && !p.outage.mayBeOver) {
 		reason = stream.NoMedia
 	}

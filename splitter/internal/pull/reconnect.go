@@ -18,11 +18,12 @@ import (
 // A reconnectState tracks the attempts to replace a lost source. It lasts until media has arrived for stableAfter, so
 // an origin that accepts each pull and then drops it does not count as recovered.
 type reconnectState struct {
-	since     time.Time // zero while there is no outage
-	origin    string    // the origin that was lost
-	failed    string    // the same if it should be tried last, unless it is an edge
-	hadMedia  bool      // it had delivered media
-	mayBeOver bool      // it has fallen silent, which is not reported yet; see delaySilence
+	since     time.Time     // zero while there is no outage
+	origin    string        // the origin that was lost
+	failed    string        // the same if it should be tried last, unless it is an edge
+	hadMedia  bool          // it had delivered media
+	mayBeOver bool          // it has fallen silent, which is not reported yet; see delaySilence
+	handshake time.Duration // see upstreamSession.handshake
 	tries     int
 	cause     error // the last error
 }
@@ -89,8 +90,12 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 	}
 }
 
-// silenceReportDelay is how long a silent origin has to show that its stream is over.
-const silenceReportDelay = 500 * time.Millisecond
+const (
+	// silenceReportDelay is how long a silent origin has to show that its stream is over.
+	silenceReportDelay = 500 * time.Millisecond
+	// A distant RTMP origin also gets a multiple of its last handshake's duration, for the dial and the next one.
+	handshakeFactor = 3
+)
 
 // delaySilence reports a silence that may be the end of an event as a failure, unless the first redial finds that it is
 // one. It does so silenceReportDelay after the start of that redial, or when report is called.
@@ -101,12 +106,12 @@ func (p *reconnectSupervisor) delaySilence() (report func()) {
 	}
 	cause := p.outage.cause
 	once := sync.OnceFunc(func() {
-		p.end.dropAssumption()
+		p.end.review()
 		if !p.feed.IsOver() {
 			p.feed.Progress.Interrupted(stream.NoMedia, cause)
 		}
 	})
-	timer := time.AfterFunc(silenceReportDelay, once)
+	timer := time.AfterFunc(silenceReportDelay+handshakeFactor*p.outage.handshake, once)
 	return func() {
 		timer.Stop()
 		once()
