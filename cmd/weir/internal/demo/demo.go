@@ -165,9 +165,11 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 	}
 	report := d.report()
 	stopViewers()
+	printErr := d.printReport(report)
 	go forwardSignals(in.Signals, signals, nodeDone)
 	stopNode()
-	return errors.Join(nodeErr, d.printReport(report))
+	level.SetLevel(zap.ErrorLevel) // after a second signal, the edge would warn that its origins are gone
+	return errors.Join(nodeErr, printErr)
 }
 
 // present prints the URLs once they work, and then runs the viewers and shows the failover or the drain.
