@@ -141,7 +141,8 @@ func TestSilentRTMPOriginMustRespond(t *testing.T) {
 				return fadingSession{rtmpSession{origins: o}, &isSilent}, nil
 			}
 			u := New(Config{Open: open, Timeout: timeout, ReconnectTimeout: time.Minute})
-			r := livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: onlyRTMPOrigin{o}}, livetest.NoBatch)
+			cfg := live.RegistryConfig{Pull: u.Pull, Upstream: onlyRTMPOrigin{o}}
+			r := livetest.NewRegistry(t, cfg, livetest.NoBatch)
 			for i := range streams {
 				f, err := r.Open(t.Context(), live.StreamKey{Path: fmt.Sprint("/", i)})
 				proxytest.Must(t, err)
