@@ -1,7 +1,7 @@
 // Package deflate writes gzip streams (RFC 1952) of manifests that are compressed for a single viewer.
 //
 // Such a text repeats long lines with a token. Package compress/flate compares those byte by byte, and builds Huffman
-// codes for every 64 KiB. This encoder compares 32 bytes at a time, and uses the fixed codes (RFC 1951 §3.2.6). It
+// codes for every 64 KiB. This encoder compares eight bytes at a time, and uses the fixed codes (RFC 1951 §3.2.6). It
 // also keeps no window between the pieces of a stream, so a slow viewer holds no memory. BenchmarkAppend compares the
 // two.
 package deflate
@@ -72,7 +72,7 @@ func (s *Stream) writeBlock(text []byte, isLast bool) {
 			length = commonPrefix(text[at:], text[at-distance:])
 		}
 		if length < minMatch {
-			s.write(symbolCode(int(text[at])))
+			s.write(literalCodes[text[at]])
 			at++
 		}
 		for length >= minMatch {
@@ -86,11 +86,7 @@ func (s *Stream) writeBlock(text []byte, isLast bool) {
 
 // commonPrefix returns the number of equal bytes at the start of a and b. b must not be shorter.
 func commonPrefix(a, b []byte) (n int) {
-	const step = 32
 	b = b[:len(a)]
-	for n+step <= len(a) && string(a[n:n+step]) == string(b[n:n+step]) {
-		n += step
-	}
 	for ; n+8 <= len(a); n += 8 {
 		if diff := binary.LittleEndian.Uint64(a[n:n+8]) ^ binary.LittleEndian.Uint64(b[n:n+8]); diff != 0 {
 			return n + bits.TrailingZeros64(diff)/8
@@ -104,18 +100,23 @@ func commonPrefix(a, b []byte) (n int) {
 
 // A code is a sequence of bits, the first in the lowest place.
 type code struct {
-	bits uint16
+	bits uint32
 	size uint8
 }
 
 // huffman returns a Huffman code, which unlike a number begins with its highest bit (RFC 1951 §3.1.1).
 func huffman(value, size int) code {
-	return code{bits.Reverse16(uint16(value)) >> (16 - size), uint8(size)}
+	return code{bits.Reverse32(uint32(value)) >> (32 - size), uint8(size)}
 }
 
-// followedBy appends the n lowest bits of a number.
-func (c code) followedBy(number, n int) code {
-	return code{c.bits | uint16(number&(1<<n-1))<<c.size, c.size + uint8(n)}
+// lowestBits returns the n lowest bits of a number.
+func lowestBits(number, n int) code {
+	return code{uint32(number & (1<<n - 1)), uint8(n)}
+}
+
+// followedBy joins two codes. The result must fit into 32 bits.
+func (c code) followedBy(next code) code {
+	return code{c.bits | next.bits<<(c.size%32), c.size + next.size}
 }
 
 // symbolCode returns the fixed code of a literal, a length symbol or endOfBlock.
@@ -135,18 +136,33 @@ func symbolCode(symbol int) code {
 var lengthCodes = func() (codes [maxMatch + 1]code) {
 	for n := range maxMatch - 3 {
 		extra := max(bits.Len(uint(n))-3, 0)
-		codes[3+n] = symbolCode(257+4*extra+n>>extra).followedBy(n, extra)
+		codes[3+n] = symbolCode(257 + 4*extra + n>>extra).followedBy(lowestBits(n, extra))
 	}
 	codes[maxMatch] = symbolCode(285)
 	return codes
 }()
 
+// literalCodes has the code of each byte.
+var literalCodes = func() (codes [256]code) {
+	for n := range codes {
+		codes[n] = symbolCode(n)
+	}
+	return codes
+}()
+
+// distanceSymbolCodes has the code of each distance symbol.
+var distanceSymbolCodes = func() (codes [30]code) {
+	for n := range codes {
+		codes[n] = huffman(n, 5)
+	}
+	return codes
+}()
+
+// writeMatch writes at most 13 bits for the length, and 18 for the distance.
 func (s *Stream) writeMatch(length, distance int) {
-	n := uint(distance - 1)
-	extra := uint(max(bits.Len(n), 2) - 2)
-	s.write(lengthCodes[length])
-	s.write(huffman(int(2*extra+n>>extra), 5))
-	s.write(code{uint16(n & (1<<extra - 1)), uint8(extra)})
+	n := distance - 1
+	extra := max(bits.Len(uint(n)), 2) - 2
+	s.write(lengthCodes[length].followedBy(distanceSymbolCodes[2*extra+n>>extra]).followedBy(lowestBits(n, extra)))
 }
 
 func (s *Stream) write(c code) {

@@ -6,9 +6,13 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"time"
 )
+
+// The lengths of one of Weir's own tokens, and of a JWT with an RSA signature.
+const shortToken, longToken = 104, 800
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
@@ -16,9 +20,9 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// signedPlaylist returns two hours of segments with a token.
-func signedPlaylist() (b []byte) {
-	token := randomBytes(52)
+// signedPlaylist returns two hours of segments with a token of the given length.
+func signedPlaylist(tokenLength int) (b []byte) {
+	token := randomBytes(tokenLength / 2)
 	for n := range 3600 {
 		b = time.Unix(1.8e9+int64(2*n), 0).UTC().AppendFormat(append(b, "#EXT-X-PROGRAM-DATE-TIME:"...), time.RFC3339)
 		b = fmt.Appendf(b, "\n#EXTINF:2.000,\nseg-%d.m4s?token=%x\n", n, token)
@@ -72,15 +76,36 @@ func TestEveryDistanceCode(t *testing.T) {
 	}
 }
 
+// A length of 257 at the end of the window has the longest code. Each literal before it shifts it by another bit.
+func TestLongestMatchCodeAtEveryBitOffset(t *testing.T) {
+	word := randomBytes(maxMatch - 1)
+	far := slices.Concat(word, make([]byte, maxDistance-len(word)))
+	for literals := range 32 {
+		shift := make([]byte, literals)
+		for i := range shift {
+			shift[i] = byte(200 + i) // nine bits each
+		}
+		once, again := roundTrip(t, shift, far), roundTrip(t, shift, slices.Concat(far, word))
+		if again > once+len(word)/2 {
+			t.Errorf("after %d literals, a repetition takes %d bytes", literals, again-once)
+		}
+	}
+}
+
 func TestSignedPlaylistShrinks(t *testing.T) {
-	text := signedPlaylist()
+	text := signedPlaylist(shortToken)
 	if size := roundTrip(t, text); size > len(text)/15 {
 		t.Errorf("%d bytes become %d", len(text), size)
 	}
 }
 
 func BenchmarkAppend(b *testing.B) {
-	text := signedPlaylist()
+	for _, length := range []int{shortToken, longToken} {
+		b.Run(fmt.Sprint("token=", length), func(b *testing.B) { benchmarkEncoders(b, signedPlaylist(length)) })
+	}
+}
+
+func benchmarkEncoders(b *testing.B, text []byte) {
 	b.Run("deflate", func(b *testing.B) {
 		var out []byte
 		for b.Loop() {
