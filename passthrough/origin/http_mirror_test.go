@@ -16,6 +16,7 @@ import (
 
 	"weir/passthrough/internal/download"
 	"weir/proxy"
+	"weir/proxy/forward"
 )
 
 // mirrors returns a round-robin balancer with two origins that serve the same file with different ETags.
@@ -76,6 +77,57 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 	if len(seen) != 2 {
 		t.Errorf("all four began with %v: mirrors share the work", seen)
 	}
+}
+
+// fetchVersion requests a range as the cache does for a file with a weak ETag, and returns the version that it gets.
+func fetchVersion(t *testing.T, b *Balancer, v forward.Version) forward.Version {
+	t.Helper()
+	req := newRequest(t, http.MethodGet, "/movie.mp4", nil)
+	req.Header.Set("Range", "bytes=1000-1999")
+	if v.ETag != "" {
+		req = req.WithContext(forward.WithVersion(req.Context(), v))
+	}
+	res, err := b.RoundTrip(req)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	return forward.Version{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
+}
+
+func TestSlicesWithAWeakETagStayWithTheirVersion(t *testing.T) {
+	t.Parallel()
+	monday := time.Date(1990, time.January, 1, 0, 0, 0, 0, time.UTC)
+	tuesday := monday.AddDate(0, 0, 1)
+	f := func(otherTag string, otherDate time.Time, wantStrays int32) {
+		t.Helper()
+		file := content(20_000)
+		one := &fileOrigin{file: file, header: etag(`W/"a"`), date: monday}
+		two := &fileOrigin{file: file, header: etag(otherTag), date: otherDate}
+		b := roundRobin(fileBalancer(t, one, two))
+		want := forward.Version{ETag: `W/"a"`, LastModified: monday.Format(http.TimeFormat)}
+		for range 2 { // each origin starts a download
+			fetchVersion(t, b, forward.Version{})
+		}
+		for range 10 {
+			if got := fetchVersion(t, b, want); got != want {
+				t.Errorf("beside %s of %s: got %v", otherTag, otherDate, got)
+			}
+		}
+		if strays := two.asked.Load() - 1; strays != wantStrays {
+			t.Errorf("the origin with %s of %s got %d slices, want %d", otherTag, otherDate, strays, wantStrays)
+		}
+		for range 4 { // the download is no longer tracked
+			b.router.downloads = download.NewTracker(b.log)
+			if got := fetchVersion(t, b, want); got != want {
+				t.Errorf("beside %s of %s: got %v in a search", otherTag, otherDate, got)
+			}
+		}
+	}
+	f(`W/"b"`, tuesday, 0)
+	f(`W/"a"`, tuesday, 0)
+	f(`W/"b"`, monday, 0)
+	f(`W/"a"`, monday, 5)
 }
 
 // Mirrors with the same ETag share the range requests of a download.

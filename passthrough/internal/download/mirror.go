@@ -7,6 +7,7 @@
 package download
 
 import (
+	"cmp"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/playlist"
 )
@@ -72,6 +74,12 @@ func clientKey(req *http.Request) string {
 // MirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
 // several origins have the same version.
 func (t *Tracker) MirrorOf(req *http.Request) string {
+	if v, ok := forward.VersionOf(req.Context()); ok {
+		path := proxy.OriginalPath(req.URL)
+		byTag, _ := t.mirrors.Get(rangeDownloadKey{path, v.ETag})
+		byDate, _ := t.mirrors.Get(rangeDownloadKey{path, v.LastModified})
+		return cmp.Or(byTag, byDate)
+	}
 	r, ok := downloadOf(req)
 	if !ok {
 		return ""
@@ -106,16 +114,24 @@ func (t *Tracker) Record(req *http.Request, res *http.Response, origin string) {
 	}
 }
 
-// IsOtherVersion reports whether res shows that the origin lacks the file version named by the If-Range header of req.
+// IsOtherVersion reports whether res shows that the origin lacks the file version that req names in its If-Range
+// header or with [forward.WithVersion].
 func IsOtherVersion(req *http.Request, res *http.Response) bool {
+	if req.Header.Get("Range") == "" {
+		return false
+	}
 	is := req.Header.Get("If-Range")
-	if is == "" || req.Header.Get("Range") == "" {
+	weak, isWeak := forward.VersionOf(req.Context())
+	if is == "" && !isWeak {
 		return false
 	}
 	switch res.StatusCode {
 	case http.StatusNotFound, http.StatusGone, http.StatusRequestedRangeNotSatisfiable:
 		return true
 	case http.StatusOK, http.StatusPartialContent:
+		if isWeak {
+			return weak != forward.Version{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
+		}
 		name := "Last-Modified"
 		if _, err := http.ParseTime(is); err != nil { // an ETag, which may lack its quotes
 			name = "Etag"
