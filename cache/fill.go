@@ -49,6 +49,7 @@ type cacheFill struct {
 
 	incoming *store.Fill // the body being stored, if any
 
+	pending       pendingRequests
 	waiters       atomic.Int32 // in waitForFill
 	began         time.Time
 	overdueOnce   sync.Once
@@ -201,7 +202,10 @@ func (f *cacheFill) run() {
 // stale copy could answer, if the viewers have left, or if the fill keeps others out of a full origin.
 func (f *cacheFill) extendTimeout() time.Duration {
 	hasAlternative := f.attempts.Origins() > 1 || f.canServeStale(true)
-	if hasAlternative || f.waiters.Load() == 0 || f.attempts.IsAtLimit() {
+	if hasAlternative || f.waiters.Load() == 0 {
+		return 0
+	}
+	if f.attempts.IsAtLimit() && !f.pending.cancelSecond() { // that makes room
 		return 0
 	}
 	f.trace.MarkOverdue()
@@ -226,7 +230,7 @@ func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	f.c.sharing.Prepare(&f.request.Request, f.attempts)
 	ctx = search.WithAttempts(f.c.withOwner(ctx, f.request), f.attempts) // saves a copy of the request
 	req := f.originRequest(ctx)
-	res, err := f.c.sendFill(f.request, req, f.attempts)
+	res, err := f.c.sendPending(&f.pending, f.request, &pendingRequest{req: req, span: wholeFile, attempts: f.attempts})
 	if err == nil && f.request.IsDocument {
 		f.c.learnFromKey(f.request.Key, req, res)
 	}

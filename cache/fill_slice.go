@@ -16,13 +16,16 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/outcome"
+	"weir/proxy/search"
 )
 
 // ReadPart implements store.CacheCallbacks.
 func (s *storage) ReadPart(
 	ctx context.Context, info store.MetadataProvider, from, to int64, read func(context.Context, io.Reader) error,
 ) error {
-	return s.source.readRange(ctx, sliceRequest{meta: info.(*object).meta.Load(), from: from, to: to}, read)
+	o := info.(*object)
+	slice := sliceRequest{meta: o.meta.Load(), pending: &o.pendingSlices, from: from, to: to}
+	return s.source.readRange(ctx, slice, read)
 }
 
 // A sliceRequest is for missing bytes of a cached object.
@@ -33,6 +36,8 @@ type sliceRequest struct {
 	claim    *credential.Claim // likewise; may be nil
 	referer  []string          // likewise, for a personal copy
 	from, to int64
+
+	pending *pendingRequests // of the object, if other viewers may wait for these bytes
 }
 
 // sliceRequest returns the request for missing bytes that this viewer needs. It has the viewer's own unkeyed
@@ -56,7 +61,9 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 	if !m.Sliced || isSameForAll && !o.HasGap(s.From, s.To) {
 		return nil
 	}
-	return v.c.fetcherFor(v.sliceRequest(m))
+	own := v.sliceRequest(m)
+	own.pending = &o.pendingSlices
+	return v.c.fetcherFor(own)
 }
 
 // fetcherFor returns a function that sends own with other ranges.
@@ -94,7 +101,13 @@ func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.Ra
 	}
 	file := c.originFile(ctx, a)
 	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked()
-	return file.Open(rules.ByteRange{From: r.from, To: r.to})
+	span := rules.ByteRange{From: r.from, To: r.to}
+	if r.pending != nil {
+		file.Send = func(req *http.Request) (*http.Response, error) {
+			return c.sendPending(r.pending, a, &pendingRequest{req: req, span: span, attempts: new(search.Attempts)})
+		}
+	}
+	return file.Open(span)
 }
 
 // originFile returns the file that a requests, without its version.

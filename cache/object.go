@@ -28,6 +28,8 @@ type object struct {
 	// fillTrace is that of the fill that has created the object, while that reads the body.
 	fillTrace atomic.Pointer[outcome.Trace]
 
+	pendingSlices pendingRequests
+
 	// These are kept for an object that depends on a credential; see noteAccepted.
 	firstClient       atomic.Pointer[netip.Addr]
 	hasSeveralClients atomic.Bool

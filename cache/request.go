@@ -285,7 +285,9 @@ func (v *viewerRequest) isPresumedPrivate() bool {
 // useCopy chooses the cached object for the response, and revalidates it in the background if it is stale.
 func (v *viewerRequest) useCopy(p *lookupPass, use rules.ReusePolicy) step {
 	if use == rules.StaleWhileRevalidate {
-		v.c.joinFill(v.fillRequest(), v.req.Header, p.object, p.meta, nil, nil)
+		if f, _ := v.c.joinFill(v.fillRequest(), v.req.Header, p.object, p.meta, nil, nil); f != nil {
+			v.c.repeatLate(&f.pending, wholeFile)
+		}
 		return v.useStale()
 	}
 	v.status = cacheStatus{hit: true}
@@ -358,6 +360,7 @@ func (v *viewerRequest) join(p *lookupPass, f *cacheFill) step {
 	p.fill = f
 	v.status = cacheStatus{fwd: cmp.Or(v.status.fwd, uriMiss), collapsed: true}
 	outcome.TraceOf(v.req.Context()).Join(f.trace)
+	v.c.repeatLate(&f.pending, wholeFile)
 	return stepWait
 }
 

@@ -198,6 +198,9 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 			trace.JoinBody(fill)
 		}
 	}
+	if r.Follows && m.Sliced {
+		w.c.repeatLate(&b.o.pendingSlices, s)
+	}
 	p, err := r.Next(w.req.Context())
 	if err != nil && i == 0 {
 		return false, err
