@@ -255,6 +255,8 @@ type learnedOriginBehavior struct {
 
 	findings    *hashlru.Map[string, finding]        // by fillRequest.linkID
 	directUntil *hashlru.Map[groupClient, time.Time] // see sendFill
+
+	replicasUntil *hashlru.Map[string, time.Time] // by origin; see replicasTTL
 }
 
 // maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
@@ -266,5 +268,6 @@ func newOriginHints() *learnedOriginBehavior {
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
 		findings:       hashlru.New[string, finding](maxHintKeys),
 		directUntil:    hashlru.New[groupClient, time.Time](maxHintKeys),
+		replicasUntil:  hashlru.New[string, time.Time](maxHintKeys),
 	}
 }

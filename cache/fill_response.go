@@ -174,7 +174,7 @@ func (t *fillResponse) wouldDisplaceFile() bool {
 // and the body can still be read from its start.
 func (t *fillResponse) store(m *objectMetadata) bool {
 	m.Size = t.res.ContentLength
-	sliceable := originbody.CanCombine(m.Header) && acceptsRanges(m.Header) && !t.isListedRange(m.Status)
+	sliceable := t.canCombine(m.Header) && acceptsRanges(m.Header) && !t.isListedRange(m.Status)
 	if t.data != nil {
 		m.Size, sliceable = int64(len(t.data)), false
 	}
@@ -193,7 +193,7 @@ func (t *fillResponse) store(m *objectMetadata) bool {
 // needs validators that identify the version. The request must also have had no credentials other than the headers in
 // Vary, because only those are stored.
 func (t *fillResponse) canRefetch(m *objectMetadata) bool {
-	return originbody.CanCombine(m.Header) && t.request.CanRepeatAlone(m.Vary)
+	return t.canCombine(m.Header) && t.request.CanRepeatAlone(m.Vary)
 }
 
 // acceptsRanges reports whether the origin serves ranges. Azure Blob Storage does so without saying it.

@@ -37,7 +37,8 @@ type sliceRequest struct {
 	referer  []string          // likewise, for a personal copy
 	from, to int64
 
-	pending *pendingRequests // of the object, if other viewers may wait for these bytes
+	pending *pendingRequests                            // of the object, if other viewers may wait for these bytes
+	send    func(*http.Request) (*http.Response, error) // replaces Cache.sendFill; may be nil
 }
 
 // sliceRequest returns the request for missing bytes that this viewer needs. It has the viewer's own unkeyed
@@ -102,7 +103,10 @@ func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.Ra
 	file := c.originFile(ctx, a)
 	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked()
 	span := rules.ByteRange{From: r.from, To: r.to}
-	if r.pending != nil {
+	switch {
+	case r.send != nil:
+		file.Send = r.send
+	case r.pending != nil:
 		file.Send = func(req *http.Request) (*http.Response, error) {
 			return c.sendPending(r.pending, a, &pendingRequest{req: req, span: span, attempts: new(search.Attempts)})
 		}

@@ -29,6 +29,7 @@ type object struct {
 	fillTrace atomic.Pointer[outcome.Trace]
 
 	pendingSlices pendingRequests
+	version       versionSearch
 
 	// These are kept for an object that depends on a credential; see noteAccepted.
 	firstClient       atomic.Pointer[netip.Addr]

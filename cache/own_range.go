@@ -81,7 +81,7 @@ func (t *fillResponse) handleOwnRange() {
 		return
 	}
 	isForOthers := m.Verdict.Shared || !t.request.IsDocument || t.request.CanRepeatAlone(nil)
-	canSlice := m.isMedia() || originbody.CanCombine(m.Header) // media is otherwise fetched whole
+	canSlice := m.isMedia() || t.canCombine(m.Header) // media is otherwise fetched whole
 	if m.provesStorable() && isForOthers && canSlice {
 		t.recordFinding(t.request.linkID(), foundStorable)
 	}

@@ -201,20 +201,26 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 	if r.Follows && m.Sliced {
 		w.c.repeatLate(&b.o.pendingSlices, s)
 	}
-	p, err := r.Next(w.req.Context())
-	if err != nil && i == 0 {
-		return false, err
-	}
+	w.end = s.To
+	var p store.ReadResult
 	defer func() { p.Close() }()
-	w.extendDeadline()
 	if i == 0 {
+		if p, err = r.Next(w.req.Context()); err != nil {
+			return false, err
+		}
+		w.extendDeadline()
 		w.growing = r.Follows
 		w.status.updateFromReader(r, r.HasGap(s.To))
 		w.setHeader(m, b, now)
 		w.w.WriteHeader(b.code)
 	}
-	if err == nil && b.multipart != nil {
+	if b.multipart != nil {
+		w.extendDeadline()
 		w.writeString(b.multipart.Heads[i])
+	}
+	if i > 0 {
+		p, err = w.next(r)
+		w.extendDeadline()
 	}
 	return true, w.copy(r, &p, err)
 }
@@ -228,7 +234,8 @@ func (v *viewerRequest) handleReadError(err error) step {
 	if errors.Is(err, store.ErrNoMemory) || errors.Is(err, originbody.ErrNoSlice) {
 		return v.forward("partial", nil)
 	}
-	if err == store.ErrGone || err == store.ErrChanged || err == store.ErrAbandoned {
+	_, isOtherVersion := errors.AsType[*originbody.OtherVersionError](err)
+	if isOtherVersion || err == store.ErrGone || err == store.ErrChanged || err == store.ErrAbandoned {
 		return stepLookup
 	}
 	if _, ok := errors.AsType[*proxy.Refusal](err); !ok {

@@ -15,6 +15,7 @@ import (
 type bodyWriter struct {
 	*viewerRequest
 	object  *object
+	end     int64 // exclusive, of the range that is being written
 	rc      *http.ResponseController
 	growing bool
 	err     error
@@ -115,43 +116,56 @@ func canBypass(o *object, err error) bool {
 }
 
 // next returns the next cached bytes. If there is no memory to fill a gap before them, it first copies that gap from
-// the origin to the viewer.
-func (w *bodyWriter) next(r *store.Reader) (p store.ReadResult, err error) {
+// the origin to the viewer. If a slice has had another version, it copies the whole rest of the range.
+func (w *bodyWriter) next(r *store.Reader) (store.ReadResult, error) {
 	for {
-		if p, err = r.Next(w.req.Context()); !canBypass(w.object, err) {
-			return p, err
+		p, err := r.Next(w.req.Context())
+		if err == nil {
+			return p, nil
 		}
-		if err = w.sendUncached(r); err != nil {
+		if canBypass(w.object, err) {
+			gap := w.sliceRequest(w.object.meta.Load())
+			gap.from, gap.to = r.Detach()
+			_, err = w.sendUncached(r, gap, nil)
+		}
+		mismatch, isOtherVersion := errors.AsType[*originbody.OtherVersionError](err)
+		if isOtherVersion && w.object.meta.Load().Sliced {
+			err = w.sendRest(r, mismatch)
+		}
+		if err != nil {
 			return store.ReadResult{}, err
 		}
 	}
 }
 
-// sendUncached copies the gap at the reader's position from the origin to the viewer, so that a response that has begun
-// can complete without cache memory.
-func (w *bodyWriter) sendUncached(r *store.Reader) error {
+// sendUncached copies the bytes of gap, which begin at the reader's position, from the origin to the viewer, so that a
+// response that has begun can complete without the cache. It advances the reader by the bytes sent. onFound, which may
+// be nil, is called with the origin's name before the first of them is written.
+func (w *bodyWriter) sendUncached(r *store.Reader, gap sliceRequest, onFound func(string)) (sent int64, err error) {
 	ctx, idle := originbody.WithIdleTimeout(w.req.Context(), w.c.opt.Timeout)
 	defer idle.Stop()
-	gap := w.sliceRequest(w.object.meta.Load())
-	gap.from, gap.to = r.Detach()
 	body := w.c.newRangeBody(ctx, gap)
 	defer body.Close() //nolint:errcheck // read-only
-	b, sent := make([]byte, bypassBufferSize), int64(maxWrite)
+	defer func() { r.Skip(gap.from + sent) }()
+	b, sinceDeadline := make([]byte, bypassBufferSize), int64(maxWrite)
 	for src := idle.Wrap(body); ; {
 		n, err := io.ReadAtLeast(src, b, 1)
 		if err == io.EOF {
-			r.Skip(gap.to)
-			return nil
+			return sent, nil
 		}
 		if err != nil {
-			return originbody.CauseOf(ctx, err)
+			return sent, originbody.CauseOf(ctx, err)
 		}
-		if sent += int64(n); sent > maxWrite {
+		if sent == 0 && onFound != nil {
+			onFound(body.Origin())
+		}
+		if sinceDeadline += int64(n); sinceDeadline > maxWrite {
 			w.extendDeadline()
-			sent = int64(n)
+			sinceDeadline = int64(n)
 		}
 		if err := w.writeResult(&store.ReadResult{Bytes: b[:n], N: int64(n)}); err != nil {
-			return err
+			return sent, err
 		}
+		sent += int64(n)
 	}
 }

@@ -24,6 +24,19 @@ type RangeReader struct {
 	pos  int64         // offset of the next byte
 	end  int64         // exclusive end of body
 	to   int64         // exclusive end of the whole range
+
+	origin string // of the latest response
+}
+
+// Origin returns OriginOf the latest response that j has requested.
+func (j *RangeReader) Origin() string { return j.origin }
+
+// OriginOf returns the address of the origin that has sent res, or "" if it comes from another edge.
+func OriginOf(res *http.Response) string {
+	if res.Request == nil {
+		return ""
+	}
+	return res.Request.URL.Host
 }
 
 // Read implements io.Reader.
@@ -52,7 +65,12 @@ func (j *RangeReader) Read(b []byte) (n int, err error) {
 func (j *RangeReader) next() error {
 	j.Close()
 	f := &j.file
-	res, err := f.Send(forward.ResumeRequest(f.NewRequest(), j.pos, j.to-1, rules.StrongValidator(f.Header)))
+	req := f.NewRequest()
+	if hasWeakTagAndStrongDate(f.Header) {
+		version := forward.Version{ETag: f.Header.Get("Etag"), LastModified: f.Header.Get("Last-Modified")}
+		req = req.WithContext(forward.WithVersion(req.Context(), version))
+	}
+	res, err := f.Send(forward.ResumeRequest(req, j.pos, j.to-1, rules.StrongValidator(f.Header)))
 	if err != nil {
 		return err
 	}
@@ -61,7 +79,7 @@ func (j *RangeReader) next() error {
 		res.Body.Close() //nolint:errcheck // the body is not needed
 		return err
 	}
-	j.body, j.end = res.Body, end
+	j.body, j.end, j.origin = res.Body, end, OriginOf(res)
 	return nil
 }
 
@@ -181,6 +199,15 @@ type ReadCloser struct {
 // URL with 403, for example. The viewer's own request then gets the origin's response.
 var ErrNoSlice = errors.New("no slice")
 
+// An OtherVersionError is a [store.ErrChanged] for a response with other validators. The origin may consist of
+// replicas, of which another one still has the version.
+type OtherVersionError struct {
+	Origin string // see OriginOf
+}
+
+func (e *OtherVersionError) Error() string { return store.ErrChanged.Error() }
+func (e *OtherVersionError) Unwrap() error { return store.ErrChanged }
+
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of
 // its range, which may differ from the requested end.
 func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to int64, err error) {
@@ -195,11 +222,19 @@ func (f File) checkPartial(res *http.Response, requested rules.ByteRange) (to in
 			return 0, fmt.Errorf("%w: requested bytes %d to %d, got Content-Range %q", ErrNoSlice, requested.From,
 				requested.To-1, res.Header.Get("Content-Range"))
 		}
-		if size != f.Size || f.hasOtherValidator(res.Header) || f.isRecoded(res.Header) {
-			return 0, store.ErrChanged // the origin may have ignored If-Range
+		if f.hasOtherValidator(res.Header) { // the origin may have ignored If-Range
+			return 0, &OtherVersionError{OriginOf(res)}
+		}
+		if size != f.Size || f.isRecoded(res.Header) {
+			return 0, store.ErrChanged
 		}
 		return s.To, nil
-	case http.StatusOK, http.StatusRequestedRangeNotSatisfiable, http.StatusNotFound, http.StatusGone:
+	case http.StatusOK:
+		if f.hasOtherValidator(res.Header) {
+			return 0, &OtherVersionError{OriginOf(res)}
+		}
+		return 0, store.ErrChanged
+	case http.StatusRequestedRangeNotSatisfiable, http.StatusNotFound, http.StatusGone:
 		return 0, store.ErrChanged
 	}
 	if res.StatusCode < http.StatusInternalServerError {
