@@ -212,9 +212,15 @@ func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.O
 
 // FollowPlaylist implements [renumber.Follower].
 func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []byte) {
-	if r := b.cacheRequest(req); r != nil && b.table.hasRTMP() {
-		r.Follow(res, text)
+	r := b.cacheRequest(req)
+	if r == nil {
+		return
 	}
+	if b.table.hasRTMP() {
+		r.Follow(res, text)
+		return
+	}
+	r.Observe(res, text)
 }
 
 var _ optional.Placer = (*Balancer)(nil)

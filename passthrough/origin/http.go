@@ -37,7 +37,7 @@ import (
 //
 // With several origins, RoundTrip also keeps viewers at their origin and live manifests from moving backward (package
 // consistency), fetches all ranges of a file from one origin and resumes interrupted bodies (package download), and
-// hedges slow requests (http_policies.go).
+// hedges slow requests (http_policies.go, http_in_use.go).
 //
 // Redirects between origins are followed (http_redirect.go), and the URIs in manifests lead to the edge
 // (http_manifest.go).
@@ -145,7 +145,15 @@ func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
 		rr.candidates, rr.search = &searchPool{hr.recorder, q, rr.origins}, cmp.Or(rr.search, &search.Search{})
 		rr.search.Pool = rr.candidates
 	}
+	if rr.pool != nil {
+		rr.inUse = rr.originInUse(q.prefer)
+	}
 	best := rr.run()
+	if best.endsEarly && rr.isInUseSlow() { // unlike an error, it would be final
+		best.close()
+		best = httpAttempt{o: rr.inUse, err: httpclient.ErrStalled}
+		rr.addError(best)
+	}
 	if res := rr.bridge(best); res != nil {
 		best.close()
 		return httpAttempt{res: res}, nil

@@ -23,7 +23,7 @@ const (
 // policies implements [search.Request.Policies].
 func (rr *retryableRequest) policies(race *search.Race[httpAttempt]) []search.Policy {
 	rr.race = race
-	return []search.Policy{rr.failOver, rr.searchOthers, rr.pollDueSegment, rr.outwait}
+	return []search.Policy{rr.failOver, rr.searchOthers, rr.pollDueSegment, rr.awaitInUse, rr.outwait}
 }
 
 func roundAt(origin string, timeout time.Duration) search.Round {
@@ -206,11 +206,15 @@ func (rr *retryableRequest) recovered() *origin {
 // timeoutAt limits the wait for o while a poor response is at hand that is worth serving soon. That is the dial
 // timeout, or longer for a blocking playlist reload. If the poor response is an outdated version, or lacks a segment
 // that is due, its origin only lags, and another one gets no more time than before a hedge. Without such a response, o
-// gets as long as the first origin, because it may have to start the stream.
+// gets as long as the first origin, because it may have to start the stream. So does the origin in use, if the viewer
+// cannot use that response.
 func (rr *retryableRequest) timeoutAt(o *origin, poor search.Result[httpAttempt]) (w httpclient.HeaderTimeout) {
 	isUsable := poor.Verdict == search.Outdated || rr.isStalled
 	isMissingSegment := poor.Verdict == search.Lacks && rr.search.Resource.Kind == search.Segment
 	if !isUsable && !isMissingSegment {
+		return w
+	}
+	if o == rr.inUse && rr.mustAwaitInUse(poor) {
 		return w
 	}
 	_, isDue := rr.stream.IsDue(poor.Origin)

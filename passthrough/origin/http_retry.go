@@ -43,6 +43,9 @@ type retryableRequest struct {
 	session      search.Session
 	isNewMount   bool // see placeIcecastSource
 
+	inUse            *origin // nil without pool; see http_in_use.go
+	hasInUseAnswered atomic.Bool
+
 	// These are set before search.Run asks any origin.
 	race      *search.Race[httpAttempt]
 	late      chan httpAttempt // delivers the first attempt if that is slow; otherwise nil
@@ -113,7 +116,7 @@ func (rr *retryableRequest) run() httpAttempt {
 func (rr *retryableRequest) loop(first httpAttempt) httpAttempt {
 	result := search.Result[httpAttempt]{Origin: first.o.name, Value: first}
 	if rr.late == nil {
-		rr.isStalled = first.err == nil && rr.stream.SeeksLiveManifest(first.forTracker())
+		rr.isStalled = first.err == nil && !first.endsEarly && rr.stream.SeeksLiveManifest(first.forTracker())
 		result.Answer = rr.answerOf(first)
 	}
 	if rr.isStalled {
@@ -186,9 +189,14 @@ func (rr *retryableRequest) addError(a httpAttempt) {
 	rr.mu.Lock()
 	defer rr.mu.Unlock()
 	rr.errs = append(rr.errs, a.err)
-	if timeout, ok := errors.AsType[net.Error](a.err); httpclient.IsTimeout(a.err) || ok && timeout.Timeout() {
+	if isTimeout(a.err) {
 		rr.timedOut = append(rr.timedOut, a.o)
 	}
+}
+
+func isTimeout(err error) bool {
+	netErr, ok := errors.AsType[net.Error](err)
+	return httpclient.IsTimeout(err) || (ok && netErr.Timeout())
 }
 
 func (rr *retryableRequest) errors() []error {
@@ -213,6 +221,10 @@ func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient
 	if a.err != nil && !isAbandoned {
 		rr.addError(a)
 	}
+	isSilent := a.err != nil && (isAbandoned || ctx.Err() != nil || isTimeout(a.err))
+	if o == rr.inUse && !isSilent {
+		rr.hasInUseAnswered.Store(true)
+	}
 	return a
 }
 
@@ -223,6 +235,10 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 		return err
 	}
 	rr.stream.DropSkipDirective(a.o.name, out.URL)
+	isOtherManifest := rr.stream.IsManifest() && a.o != rr.inUse
+	if isOtherManifest {
+		out.Header = withoutDate(out.Header)
+	}
 	began := time.Now()
 	w.Hard = rr.hardTimeout
 	if forward.HasDefaultTimeout(ctx) {
@@ -247,7 +263,8 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 	}
 	a.res = x.res
 	a.manifest = rr.stream.Parse(a.forTracker(), text)
-	a.isOutdated = rr.stream.IsOutdated(a.forTracker())
+	a.endsEarly = isOtherManifest && rr.stream.EndsEarly(a.forTracker(), rr.inUse.name) && rr.isInUseSlow()
+	a.isOutdated = a.endsEarly || rr.stream.IsOutdated(a.forTracker())
 	return nil
 }
 

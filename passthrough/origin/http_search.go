@@ -89,6 +89,7 @@ type httpAttempt struct {
 	err      error
 
 	isOutdated bool // the client has seen a newer manifest
+	endsEarly  bool // and this one has ended, while the origin in use is only slow
 }
 
 func (a httpAttempt) close() {
@@ -109,6 +110,8 @@ func (a httpAttempt) isBetter(b httpAttempt) bool {
 		return a.res != nil
 	case b.res.StatusCode == http.StatusRequestedRangeNotSatisfiable:
 		return a.res.StatusCode < http.StatusBadRequest
+	case a.endsEarly != b.endsEarly:
+		return b.endsEarly
 	}
 	return a.isOutdated && a.forTracker().IsNewer(b.forTracker())
 }

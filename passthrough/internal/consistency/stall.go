@@ -11,7 +11,8 @@ import (
 )
 
 const (
-	// endedTTL is how long after its end at one origin a broadcast is looked for at the others.
+	// endedTTL is how long after its end at one origin a broadcast is looked for at the others, and how long an end at
+	// another origin is doubted while the one in use is silent.
 	endedTTL = time.Minute
 	// searchCooldown is the least delay before a failed search for a better manifest is repeated.
 	searchCooldown = time.Second
@@ -113,6 +114,37 @@ func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 // stepsBack reports whether res is older than what the client has seen, which is too long ago to withhold res.
 func (r *Request) stepsBack(res Response) bool {
 	return res.isCompared() && res.Manifest.position.IsBefore(r.seen.Position) && !r.IsOutdated(res)
+}
+
+// EndsEarly reports whether res is an ended manifest that stops before the position which the named origin, or the
+// client's last one, has just served. Its encoder has then stopped while the broadcast went on.
+func (r *Request) EndsEarly(res Response, inUse string) bool {
+	if !res.hasPosition() || !res.Manifest.position.IsEnded {
+		return false
+	}
+	now := r.tracker.Now()
+	last := r.tracker.updateHead(r.headID(res), inUse, func(*head) {}).Progress
+	if !last.IsEnded && r.seen.Next > last.Next {
+		last = r.seen
+	}
+	if last.IsEnded || now.Sub(last.Since) > last.Target+endedTTL {
+		return false
+	}
+	if !last.IsDASH {
+		return res.Manifest.position.Next < last.Next
+	}
+	age, isDated := cachecontrol.FileAge(res.Header) // a static MPD has another time base
+	return !isDated || now.Add(-age).Before(last.Since)
+}
+
+// Observe records a manifest that another edge has fetched from the client's origin. This edge then knows its position
+// when it has to ask the origins itself.
+func (r *Request) Observe(response *http.Response, text []byte) {
+	if r.origin == "" {
+		return
+	}
+	res := Response{response, r.origin, parse(&r.tracker.cfg.Streams.Parser, text)}
+	r.tracker.updateHead(r.id, r.origin, func(h *head) { h.observe(res, r.tracker.Now()) })
 }
 
 // CanReplace reports whether res is a live manifest that the viewers of a stalled or slow one can continue with.
