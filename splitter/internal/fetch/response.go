@@ -15,13 +15,22 @@ import (
 )
 
 // IsShareable reports whether the header of a response allows it to be a live stream that is the same for all viewers.
-func IsShareable(h http.Header) bool {
+func IsShareable(h http.Header) bool { return !IsPrivate(h) && IsShareableUnlessPrivate(h) }
+
+// IsPrivate reports whether a response has the Cache-Control directive private.
+func IsPrivate(h http.Header) bool { return strings.Contains(cacheControl(h), "private") }
+
+func cacheControl(h http.Header) string {
+	return strings.ToLower(strings.Join(h["Cache-Control"], ","))
+}
+
+// IsShareableUnlessPrivate is IsShareable without regard to IsPrivate.
+func IsShareableUnlessPrivate(h http.Header) bool {
 	has := func(name string) bool { return h[name] != nil }
 	if slices.ContainsFunc([]string{"Content-Length", "Content-Encoding", "Etag", "Set-Cookie"}, has) {
 		return false
 	}
-	control := strings.ToLower(strings.Join(h["Cache-Control"], ","))
-	if strings.Contains(control, "private") || strings.Contains(control, "no-transform") {
+	if strings.Contains(cacheControl(h), "no-transform") {
 		return false
 	}
 	for name := range strings.SplitSeq(strings.Join(h["Vary"], ","), ",") {
@@ -93,7 +102,7 @@ func verdictTTL(h http.Header) time.Duration {
 		return left
 	}
 	ttl := live.VerdictTTL
-	for directive := range strings.SplitSeq(strings.ToLower(strings.Join(h["Cache-Control"], ",")), ",") {
+	for directive := range strings.SplitSeq(cacheControl(h), ",") {
 		switch name, value, _ := strings.Cut(strings.TrimSpace(directive), "="); name {
 		case "public":
 			ttl = live.UnlimitedTTL

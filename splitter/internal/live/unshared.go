@@ -22,20 +22,23 @@ const minUnshared, unsharedDelay = 3, 15 * time.Second
 
 // An originConn is a pull, or a proxied endless response.
 type originConn struct {
-	key     StreamKey  // with the credentials
-	sent    url.Values // by their names in the -rule option credential
-	viewers int
-	since   time.Time
+	key       StreamKey  // with the credentials
+	sent      url.Values // by their names in the -rule option credential
+	viewers   int
+	since     time.Time
+	isPrivate bool // the response has Cache-Control: private
 }
 
 func newOriginConn(k StreamKey, viewers int, since time.Time) *originConn {
 	sent, _ := url.ParseQuery(k.OriginQuery()) // it returns the valid parameters
-	return &originConn{k, sent, viewers, since}
+	return &originConn{key: k, sent: sent, viewers: viewers, since: since}
 }
 
-// CountProxied counts the viewer of an endless response toward UnsharedAlerts, until end is called.
-func (r *Registry) CountProxied(v *proxy.Viewer, k StreamKey) (end func()) {
+// CountProxied counts the viewer of an endless response toward UnsharedAlerts, until end is called. isPrivate says
+// that the origin has marked the response so.
+func (r *Registry) CountProxied(v *proxy.Viewer, k StreamKey, isPrivate bool) (end func()) {
 	c := newOriginConn(r.fullKey(v, k), 1, time.Now())
+	c.isPrivate = isPrivate
 	c.sent.Set("header:Authorization", headerOf(v, "Authorization"))
 	cookies, _ := http.ParseCookie(headerOf(v, "Cookie"))
 	for _, cookie := range cookies {
@@ -69,7 +72,7 @@ func (r *Registry) originConns() map[StreamKey][]*originConn {
 	return all
 }
 
-// UnsharedAlerts is the alert.Source of the streams that are hardly shared because their viewers' requests differ.
+// UnsharedAlerts is the alert.Source of the streams that are hardly shared for a known cause.
 func (r *Registry) UnsharedAlerts() (all []alert.Alert) {
 	for k, conns := range r.originConns() {
 		viewers := 0
@@ -79,17 +82,30 @@ func (r *Registry) UnsharedAlerts() (all []alert.Alert) {
 		if len(conns) < minUnshared || 2*len(conns) <= viewers {
 			continue
 		}
-		if names := differingNames(conns); names != nil {
+		if cause := r.unsharedCause(k.Path, conns); cause != "" {
 			slices.SortFunc(conns, func(a, b *originConn) int { return a.since.Compare(b.since) })
 			all = append(all, alert.Alert{
 				Kind: alert.NotShared, Path: k.Path, Query: k.RedactedQuery(), Since: conns[minUnshared-1].since,
-				Message: fmt.Sprintf(
-					"the origin sends the stream %d times for %d viewers, whose requests differ in %q%s",
-					len(conns), viewers, strings.Join(names, ", "), r.sharingAdvice(k.Path, names)),
+				Message: fmt.Sprintf("the origin sends the stream %d times for %d viewers, %s",
+					len(conns), viewers, cause),
 			})
 		}
 	}
 	return all
+}
+
+// unsharedCause returns the end of an alert's message, or "" if the cause is unknown. No rule overrides private, so
+// that comes first.
+func (r *Registry) unsharedCause(at string, conns []*originConn) string {
+	if slices.ContainsFunc(conns, func(c *originConn) bool { return c.isPrivate }) {
+		return `because it responds with "Cache-Control: private", as Icecast-KH does by default; unless the origin ` +
+			"must check or count each listener, configure the station as a -source"
+	}
+	names := differingNames(conns)
+	if names == nil {
+		return ""
+	}
+	return fmt.Sprintf("whose requests differ in %q%s", strings.Join(names, ", "), r.sharingAdvice(at, names))
 }
 
 var (

@@ -82,7 +82,7 @@ func (s *responseSharer) isPersonal(r *http.Request, key live.StreamKey) bool {
 func (s *responseSharer) mayShare(r *http.Request) bool {
 	v, path, span := proxy.ViewerFrom(r.Context()), r.URL.Path, r.Header.Get("Range")
 	switch {
-	case r.Method != http.MethodGet, span != "" && span != "bytes=0-":
+	case r.Method != http.MethodGet, span != "" && !strings.HasPrefix(span, rangeFromStart):
 	case v.Peer, v.Recorded, v.Route.Kind == proxy.RouteVOD:
 	case r.Header["Upgrade"] != nil:
 	case playlist.Of(path).IsManifest(), r.URL.RawPath != "", !proxy.IsCleanPath(path):
@@ -93,6 +93,13 @@ func (s *responseSharer) mayShare(r *http.Request) bool {
 	}
 	return false
 }
+
+// rangeFromStart is the Range of a request for the whole response, and the prefix of any other range from byte 0.
+const rangeFromStart = "bytes=0-"
+
+// hasBoundedRange reports whether a request that passes mayShare asks for only the first bytes. Safari asks a station
+// for bytes=0-1, and keeps listening after a 200.
+func hasBoundedRange(r *http.Request) bool { return len(r.Header.Get("Range")) > len(rangeFromStart) }
 
 func (s *responseSharer) postpone(key live.StreamKey, d time.Duration) {
 	s.postponed.Add(maphash.Comparable(s.seed, key), time.Now().Add(d))
@@ -162,9 +169,10 @@ type feedHandler func(http.ResponseWriter, *http.Request, *live.Feed)
 
 // A sharedResponse says how a feed stands in for the origin's response.
 type sharedResponse struct {
-	header  http.Header // the origin's
-	site    string      // the Origin header of the request that header responds to
-	handler feedHandler
+	header    http.Header // the origin's
+	site      string      // the Origin header of the request that header responds to
+	handler   feedHandler
+	isStation bool
 }
 
 // A sharedResponseOutput is empty until a viewer has been moved to the feed.
@@ -191,8 +199,11 @@ func isICYHeader(name string) bool {
 	return strings.HasPrefix(name, "Icy-") || strings.HasPrefix(name, "Ice-")
 }
 
-// suits reports whether the CORS headers of the response are right for r.
+// suits reports whether the response is right for the range of r, and its CORS headers for the site of r.
 func (s *sharedResponse) suits(r *http.Request) bool {
+	if hasBoundedRange(r) && !s.isStation {
+		return false
+	}
 	site := r.Header.Get("Origin")
 	return site == "" || site == s.site || s.header.Get("Access-Control-Allow-Origin") == "*"
 }

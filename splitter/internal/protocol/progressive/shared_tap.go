@@ -107,16 +107,22 @@ func (t *responseTap) WriteHeader(code int) {
 }
 
 func (t *responseTap) inspect(h http.Header) {
-	if !fetch.IsShareable(h) || t.sharer.Feeds.IsReserved(t.key.Path) {
+	if !fetch.IsShareableUnlessPrivate(h) || t.sharer.Feeds.IsReserved(t.key.Path) {
 		return
 	}
 	kind := h.Get("Content-Type")
 	isStation := fetch.HasAudioType(h) && slices.ContainsFunc(slices.Collect(maps.Keys(h)), isICYHeader)
+	isPrivate := fetch.IsPrivate(h)
+	if !isStation && (isPrivate || hasBoundedRange(t.req)) {
+		return
+	}
 	if isStation || kind == "video/x-flv" || strings.EqualFold(kind, "video/mp2t") {
-		t.uncount = t.sharer.Feeds.CountProxied(t.viewer, t.key)
+		t.uncount = t.sharer.Feeds.CountProxied(t.viewer, t.key, isPrivate)
+	}
+	if t.isPersonal || isPrivate {
+		return
 	}
 	switch {
-	case t.isPersonal:
 	case isStation:
 		t.header = h.Clone()
 		t.joinStation()
@@ -141,17 +147,19 @@ func (t *responseTap) joinStation() {
 		return
 	}
 	s := t.sharer
-	shared := t.share(f, func(w http.ResponseWriter, r *http.Request, f *live.Feed) { s.serveAudio(w, r, f, ext) })
+	handler := func(w http.ResponseWriter, r *http.Request, f *live.Feed) { s.serveAudio(w, r, f, ext) }
+	shared := t.share(f, &sharedResponse{handler: handler, isStation: true})
 	t.resume = func() {
 		maps.DeleteFunc(t.Header(), isPerResponse)
 		shared.serve(t.ResponseWriter, t.req, f)
 	}
 }
 
-// share lets later viewers join f at once.
-func (t *responseTap) share(f *live.Feed, handler feedHandler) *sharedResponse {
+// share completes shared with the origin's header, and lets later viewers join f at once.
+func (t *responseTap) share(f *live.Feed, shared *sharedResponse) *sharedResponse {
 	maps.DeleteFunc(t.header, isPerResponse)
-	shared := &sharedResponse{header: t.header, site: t.req.Header.Get("Origin"), handler: handler}
+	shared.header = t.header
+	shared.site = t.req.Header.Get("Origin")
 	sharedResponses.Of(f).Store(shared)
 	return shared
 }
@@ -300,7 +308,7 @@ func (t *responseTap) moveAfter(anchor []byte) bool {
 	if err != nil {
 		return false
 	}
-	t.share(f, t.seam.handler(s.server))
+	t.share(f, &sharedResponse{handler: t.seam.handler(s.server)})
 	t.resume = func() { t.continueFromFeed(session) }
 	return true
 }
