@@ -8,6 +8,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+	"go.uber.org/zap/zaptest/observer"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/search"
@@ -180,3 +183,32 @@ func (o onlyRTMPOrigin) DialRTSP(ctx context.Context, w proxy.DialRequest) (*pro
 
 func (onlyRTMPOrigin) Candidates() []search.Candidate { return []search.Candidate{{Name: "a"}} }
 func (onlyRTMPOrigin) RecordFailure(string, error)    {}
+
+// The origin ends a stream and lacks it for 5 s, as it does after the crash of a worker, or at the end of an event.
+func TestBreakIsLoggedOnceStreamResumes(t *testing.T) {
+	for resumes, want := range map[bool]int{true: 1, false: 0} {
+		synctest.Test(t, func(t *testing.T) {
+			o := newFakeOrigin()
+			t.Cleanup(o.close)
+			core, warnings := observer.New(zap.WarnLevel)
+			puller := newTestPuller(testOptions{})
+			cfg := live.RegistryConfig{Pull: puller.Pull, Upstream: o.upstream(), Log: zap.New(core)}
+			f, err := livetest.NewRegistry(t, cfg, livetest.NoBatch).Open(t.Context(), live.StreamKey{Path: "/cam"})
+			proxytest.Must(t, err)
+			defer f.Hold()()
+			<-time.After(5 * time.Second)
+			o.removeStream()
+			o.kill(false)
+			<-time.After(5 * time.Second)
+			if resumes {
+				o.mu.Lock()
+				clear(o.codes)
+				o.mu.Unlock()
+			}
+			<-time.After(time.Minute)
+			if warnings.Len() != want {
+				t.Errorf("resumes %v: the warnings are %v", resumes, warnings.All())
+			}
+		})
+	}
+}

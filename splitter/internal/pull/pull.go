@@ -113,10 +113,19 @@ func (p *reconnectSupervisor) logLoss(isOver bool) {
 		return
 	case isOver:
 		p.feed.Log.Info("stream ended at the origin", p.unloggedLoss...)
+		p.loggedEnd = p.unloggedLoss
 	default:
 		p.feed.Log.Warn("source disconnected", p.unloggedLoss...)
 	}
 	p.unloggedLoss = nil
+}
+
+// logResumption warns of a loss that has been logged as the end of the stream. It is called when media arrives.
+func (p *reconnectSupervisor) logResumption() {
+	if p.loggedEnd != nil {
+		p.feed.Log.Warn("stream resumed after a break at the origin", p.loggedEnd...)
+		p.loggedEnd = nil
+	}
 }
 
 // A reconnectSupervisor manages the successive connections of one feed. It belongs to the goroutine that calls Pull.
@@ -143,6 +152,7 @@ type reconnectSupervisor struct {
 	outage       reconnectState
 	end          endDetector
 	unloggedLoss []zap.Field // see logLoss
+	loggedEnd    []zap.Field // see logResumption
 	move         moveState
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source

@@ -155,6 +155,7 @@ func (s *upstreamSession) observeTracks() {
 	if !s.isLive && !last.IsZero() {
 		s.isLive = true
 		s.sup.feed.Progress.Delivering(s.link.Origin)
+		s.sup.logResumption()
 	}
 	if s.isPeer() {
 		s.sup.end.followPeer(last)
