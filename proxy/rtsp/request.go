@@ -52,8 +52,24 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 	res := okResponse(req, s) // the remaining methods are keepalives (RFC 2326 §10.8)
 	if req.Method == "OPTIONS" {
 		res.Header.Add("Public", proxy.RTSPMethods)
+		addOptionsHeader(s, &res.Header)
 	}
 	return res, nil
+}
+
+// An optionsStream is a Stream that reports changes since DESCRIBE in the responses to OPTIONS.
+type optionsStream interface {
+	AddOptionsHeader(*proxy.Viewer, *wire.Header)
+}
+
+// addOptionsHeader adds the headers of a session's stream. s may be nil.
+func addOptionsHeader(s *Session, h *wire.Header) {
+	if s == nil {
+		return
+	}
+	if stream, ok := s.Stream.(optionsStream); ok {
+		stream.AddOptionsHeader(s.viewer, h)
+	}
 }
 
 // validate rejects requests that are invalid for any stream.

@@ -1,10 +1,13 @@
 package fetch
 
 import (
+	"io"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/live"
 )
 
 func TestPaceFollowsThePauses(t *testing.T) {
@@ -39,4 +42,35 @@ func TestPaceFollowsThePauses(t *testing.T) {
 	read(s/2, time.Hour, "real time")
 	read(backlog, 16*s, "fast") // as with a PCR that runs fast
 	read(steady, 16*s, "unpaced")
+}
+
+// A slowReader blocks for 8 s, during which the process has heartbeats unless it is stopped.
+type slowReader struct {
+	cadence   *live.Cadence
+	isStopped bool
+}
+
+func (r slowReader) Read([]byte) (int, error) {
+	const interval = 200 * time.Millisecond
+	for i := range 40 {
+		if i == 0 || !r.isStopped {
+			r.cadence.Heartbeat(time.Now().Add(interval))
+		}
+		<-time.After(interval)
+	}
+	return 0, io.EOF
+}
+
+func TestStopOfProcessStartsNoPacing(t *testing.T) {
+	for _, isStopped := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			b := &BurstPacer{Cadence: new(live.Cadence)}
+			for range 2 {
+				b.read(slowReader{b.Cadence, isStopped}, nil) // only the wait matters
+				if b.isPacing() == isStopped {
+					t.Errorf("stopped %v, pacing %v", isStopped, b.isPacing())
+				}
+			}
+		})
+	}
 }

@@ -37,6 +37,7 @@ type SourceHTTPClient struct {
 	FailbackDelay time.Duration        // likewise
 	OnMayBurst    func()               // likewise
 	History       *live.SegmentHistory // likewise, but never nil
+	Cadence       *live.Cadence        // likewise
 	HTTP          http.Client
 	tlsSessions   tls.ClientSessionCache // of other servers than that of Link
 	entry         listEntry              // the last one with headers that Open has followed
@@ -55,7 +56,7 @@ const maxIdleConns = 4
 
 // NewSourceHTTPClient returns a client for the source at l. log may be nil.
 func NewSourceHTTPClient(l *proxy.Link, log *zap.Logger) *SourceHTTPClient {
-	w := &SourceHTTPClient{Link: l, Log: log, History: new(live.SegmentHistory)}
+	w := &SourceHTTPClient{Link: l, Log: log, History: new(live.SegmentHistory), Cadence: new(live.Cadence)}
 	w.tlsSessions = tls.NewLRUClientSessionCache(maxTLSSessions)
 	http1 := new(http.Protocols)
 	http1.SetHTTP1(true)

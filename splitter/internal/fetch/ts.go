@@ -24,8 +24,6 @@ type TSSource struct {
 	OnSyncLoss func()
 	// Bursts, unless it is nil, spreads what Reader delivers at once.
 	Bursts *BurstPacer
-
-	pacer *tsrtp.Pacer // for the latest read; may be nil
 }
 
 // Description implements live.Source.
@@ -36,10 +34,8 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 	defer context.AfterFunc(ctx, s.Interrupt)()
 	align, buf := tsrtp.PacketAligner{OnSyncLoss: s.OnSyncLoss}, make([]byte, 64<<10)
 	for s.Err == nil {
-		began := time.Now()
-		n, err := s.Reader.Read(buf)
+		n, err := s.Bursts.read(s.Reader, buf)
 		now := time.Now()
-		s.pacer = s.Bursts.afterRead(began, now)
 		align.Align(buf[:n], func(ts []byte) { s.deliver(ctx, ts, now, to) })
 		if ctx.Err() != nil {
 			return ctx.Err()
@@ -53,12 +49,12 @@ func (s *TSSource) Run(ctx context.Context, to live.Sink) error {
 
 // deliver passes on TS packets that were read at the given time.
 func (s *TSSource) deliver(ctx context.Context, ts []byte, readAt time.Time, to live.Sink) {
-	if s.pacer == nil {
+	if !s.Bursts.isPacing() {
 		s.Packetize(ts, readAt, to)
 		return
 	}
 	for chunk := range slices.Chunk(ts, tsrtp.PacketsPerRTP*tsrtp.PacketSize) {
-		s.pacer.Wait(ctx, chunk)
+		s.Bursts.wait(ctx, chunk)
 		s.Packetize(chunk, time.Now(), to)
 	}
 }

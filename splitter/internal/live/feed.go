@@ -60,7 +60,6 @@ type Feed struct {
 	substituted atomic.Bool                   // see SetSubstituted
 	direct      atomic.Bool                   // see IsDirect
 	isOver      atomic.Bool                   // see SetOver
-	hasBursts   atomic.Bool                   // see AllowBursts
 	isMerging   atomic.Bool                   // see BeginMerge
 	lost        atomic.Uint64                 // packets lost upstream
 	collected   ingestCounters                // what Counters includes so far; guarded by streamMetricsCollector.mu
@@ -93,6 +92,7 @@ type Feed struct {
 	viewers      viewerSet
 	traffic      bitrateWindow
 	meter        stream.Meter
+	bursts       Bursts
 }
 
 // An Origin identifies the server that a feed is pulled from.
@@ -244,27 +244,37 @@ func (f *Feed) IsOver() bool { return f.isOver.Load() }
 // BurstGap is the shortest silence of a source that counts as the pause between two bursts.
 const BurstGap = 4 * time.Second
 
-// AllowBursts records whether the feed waits out the pauses of a source that sends in bursts.
-func (f *Feed) AllowBursts(isAllowed bool) { f.hasBursts.Store(isAllowed) }
+// Bursts says how a feed treats the pauses of its source.
+type Bursts struct {
+	AreAllowed   bool          // the source is continuous and has no alternative, so the feed waits out its pauses
+	IsSteady     bool          // it has shown that it needs no more than the ordinary timeout for that
+	LongestPause time.Duration // of the current connection; so much lag is ignored
+}
 
-// AllowsBursts returns what AllowBursts has recorded.
-func (f *Feed) AllowsBursts() bool { return f.hasBursts.Load() }
-
-// forgetLag restarts the measurements of lag, to which a late burst would look like a slow link.
-func (f *Feed) forgetLag() {
-	f.uplink.Reconnect(f.Origin().UsesUplink)
+// SetBursts records how the feed treats the pauses of its source.
+func (f *Feed) SetBursts(b Bursts) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.meter = stream.Meter{}
+	f.bursts = b
 }
+
+// Bursts returns what SetBursts has recorded.
+func (f *Feed) Bursts() Bursts {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.bursts
+}
+
+// AllowsBursts returns Bursts.AreAllowed.
+func (f *Feed) AllowsBursts() bool { return f.Bursts().AreAllowed }
 
 // ObserveMedia records when the source last delivered a packet of any track, and of a video track. Feed.Flow cannot
 // provide these times, since it drops packets until a keyframe arrives. The PullFunc must call it regularly, because
 // it also drives the DiagnosticOutput.
 func (f *Feed) ObserveMedia(last, video time.Time) {
 	previous := f.lastMedia.Swap(last)
-	if f.AllowsBursts() && last.Sub(previous) > BurstGap {
-		f.forgetLag()
+	if last.Sub(previous) > BurstGap && f.AllowsBursts() {
+		f.uplink.Reconnect(f.Origin().UsesUplink) // a late burst would look like a slow link
 	}
 	f.lastVideo.Store(video)
 	if f.IsOpen() {

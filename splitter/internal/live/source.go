@@ -120,6 +120,8 @@ type SegmentedSource interface {
 type ProbingSource interface {
 	// LastResponse returns when the peer last responded to one. Zero means never.
 	LastResponse() time.Time
+	// IsSteady reports whether that response has said that the peer's source is steady; see Bursts.
+	IsSteady() bool
 }
 
 // An InProcessSourceOpener is the Conn of a link to a stream that is produced in this process, such as a linear
@@ -170,6 +172,8 @@ type OpenSourceOptions struct {
 	// OnMayBurst, unless it is nil, is called during the opening if the source is one continuous HTTP response, or a
 	// peer edge whose feed allows bursts.
 	OnMayBurst func()
+	// Cadence is where a continuous HTTP source reports its pacing and replays. It may be nil.
+	Cadence *Cadence
 	// History is that of the link's URL. It may be nil.
 	History *SegmentHistory
 }

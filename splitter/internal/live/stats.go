@@ -65,6 +65,7 @@ func (f *Feed) measureReception() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	a.Jitter = f.bursts.LongestPause
 	if a.At.After(f.since) { // an earlier one is from the previous source
 		f.meter.Observe(a)
 	}

@@ -60,6 +60,7 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 		client.Expected, client.Feed = o.Expected, o.Feed
 		client.FailbackDelay, client.History = o.FailbackDelay, cmp.Or(o.History, client.History)
 		client.OnMayBurst = o.OnMayBurst
+		client.Cadence = cmp.Or(o.Cadence, client.Cadence)
 		if o.Feed != nil && o.Feed.IsResponse() {
 			return fetch.OpenResponse(ctx, client, formats, o)
 		}

@@ -154,14 +154,7 @@ func TestSilenceOfPeer(t *testing.T) {
 			o := newFakeOrigin()
 			o.header["Weir-Bursts"] = bursts
 			t.Cleanup(o.close)
-			dial := func(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-				link, err := o.dial(ctx, w)
-				if err == nil {
-					link.Mark = "peer"
-				}
-				return link, err
-			}
-			feed := openWatched(t, defaultTimeouts, dial, true)
+			feed := openWatched(t, defaultTimeouts, o.dialAsPeer, true)
 			proxy.Sleep(t.Context(), 10*time.Second)
 			o.pause(true)
 			if diesAfter >= 0 {

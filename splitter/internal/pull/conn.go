@@ -54,6 +54,7 @@ type upstreamSession struct {
 	lastPacket []moment.Time // by track: when the last packet arrived
 	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
 	isLive     bool          // its media has been reported; used only by watch
+	cadence    live.Cadence  // has packets only if mayBurst is set
 
 	watchedSince time.Time    // used only by watch
 	hasBuffered  bool         // a live.BufferingSource has filled its buffer; used only by watch
@@ -105,7 +106,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
 		Credential: s.credential, TracksTimeout: s.tracksTimeout, Draining: s.draining,
-		OnMayBurst: func() { s.mayBurst = true },
+		OnMayBurst: func() { s.mayBurst = true }, Cadence: &s.cadence,
 		OnHandshake: func() {
 			s.handshake = time.Since(began)
 			p.end.noteHandshake(s.link.Origin)
@@ -210,7 +211,10 @@ func (s *upstreamSession) connectSplicer() {
 	case p.splicer != nil && s.isOtherURL:
 		p.splicer.Switch()
 	case p.splicer != nil:
-		p.splicer.OnResume = s.flow.Resume
+		p.splicer.OnResume, p.splicer.OnReplay = s.flow.Resume, nil
+		if s.standby == nil { // the two connections of a move always overlap
+			p.splicer.OnReplay = s.cadence.NoteReplay
+		}
 		p.splicer.Connect()
 	case s.tsTrack >= 0:
 		p.splicer = new(tsrtp.Splicer)
@@ -370,6 +374,9 @@ func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 func (s *upstreamSession) notePacket(track int, now time.Time) {
 	if track < len(s.lastPacket) {
 		s.lastPacket[track].Store(now)
+	}
+	if s.mayBurst {
+		s.cadence.NotePacket()
 	}
 }
 

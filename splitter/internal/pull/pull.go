@@ -30,7 +30,7 @@ type Config struct {
 	Transport        live.Transport
 	Timeout          time.Duration // for each response, and for a source that sends nothing
 	StartTimeout     time.Duration // replaces a shorter Timeout until the last RTSP candidate has sent media
-	BurstTimeout     time.Duration // replaces a shorter Timeout for the silence of a source that may send in bursts
+	BurstTimeout     time.Duration // replaces a shorter Timeout for a source that may send in bursts, and is not steady
 	ReconnectTimeout time.Duration // how long viewers wait for a lost source
 	FailbackDelay    time.Duration // see live.IsStable
 	Strict           bool          // a replacement source must have the same parameter sets, too
@@ -138,6 +138,8 @@ type reconnectSupervisor struct {
 	isUDPBlocked bool             // TransportAuto has fallen back to TCP, and keeps to that
 	// by source.FailoverOrigin.Server: when a trial pull last displaced the feed's connection
 	exclusive map[string]time.Time
+	// by origin: what its connections have shown; see upstreamSession.learnCadence
+	cadences map[string]cadenceClass
 
 	hasPlayed    bool      // a source has played before
 	avoid        string    // an origin that stalled or failed, and is tried last
@@ -162,6 +164,7 @@ type reconnectSupervisor struct {
 
 func (u *Puller) newSupervisor(f *live.Feed) *reconnectSupervisor {
 	p := &reconnectSupervisor{Puller: u, feed: f, exclusive: map[string]time.Time{}}
+	p.cadences = map[string]cadenceClass{}
 	p.end.feed = f
 	p.stall.Paced = p.mayUseRTMP() // at SRS, a stall is the only sign that the encoder has left
 	return p
@@ -255,7 +258,7 @@ func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.changedTracks.Remove(p.feed.StreamKey)
 	origin, _ := conn.backup()
 	p.feed.NoteAccepted(conn.acceptedUntil)
-	p.feed.AllowBursts(conn.allowsBursts())
+	p.feed.SetBursts(conn.bursts())
 	p.feed.MarkUp(live.Origin{
 		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
 		UsesUplink: usesUplink(conn.link),

@@ -17,6 +17,8 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 	interval := min(stallCheckInterval, s.sup.cfg.Timeout/4)
 	tick := time.NewTimer(untilTick(interval))
 	defer tick.Stop()
+	s.cadence.Heartbeat(time.Now().Add(interval))
+	defer s.cadence.Heartbeat(time.Time{})
 	if s.watchedSince.IsZero() {
 		s.watchedSince = time.Now()
 	}
@@ -48,6 +50,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 		case due := <-tick.C:
 			live.CatchUp(ctx, due)
 			now := time.Now()
+			s.cadence.Heartbeat(now.Add(interval))
 			s.observeTracks()
 			if err := s.checkSilence(now); err != nil {
 				return singleStreamError{err}
@@ -160,7 +163,8 @@ func (s *upstreamSession) observeTracks() {
 	if s.isPeer() {
 		s.sup.end.followPeer(last)
 	}
-	s.sup.feed.AllowBursts(s.allowsBursts())
+	s.learnCadence()
+	s.sup.feed.SetBursts(s.bursts())
 	s.sup.feed.ObserveMedia(last, video)
 }
 
@@ -178,25 +182,6 @@ func (s *upstreamSession) checkSilence(now time.Time) error {
 		s.watchedSince = now
 	}
 	return nil
-}
-
-// allowsBursts reports whether the source may be silent for Config.BurstTimeout. An IPTV relay that repackages HLS
-// sends each segment at once, and would repeat the last ones on a new connection. A peer edge has made this decision
-// for its own source.
-func (s *upstreamSession) allowsBursts() bool {
-	return s.mayBurst && (s.isPeer() || !s.hasAlternative())
-}
-
-// isAwaitingBurst reports whether the source's silence, if any, may be the pause between two bursts. A peer edge must
-// keep responding meanwhile, so that a dead one gets no more time than usual.
-func (s *upstreamSession) isAwaitingBurst(now time.Time) bool {
-	last, _ := s.lastDelivery()
-	silence := min(now.Sub(last), now.Sub(s.watchedSince))
-	if !s.allowsBursts() || silence > max(s.sup.cfg.BurstTimeout, s.sup.cfg.Timeout) {
-		return false
-	}
-	peer, ok := s.source.(live.ProbingSource)
-	return !ok || now.Sub(peer.LastResponse()) <= minPeerStall
 }
 
 // checkTimeout returns an error if no track has delivered for Config.Timeout, or if a video track that once delivered

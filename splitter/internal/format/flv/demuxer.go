@@ -53,6 +53,8 @@ type Demuxer struct {
 	OnMissing func(reason string)
 	// Warn, if set, receives a fixed text every few seconds while a track other than the default ones is left out.
 	Warn func(text string)
+	// OnReplay, if set, is called at a keyframe that was the last one of the previous connection; see Follow.
+	OnReplay func()
 
 	video, audio track    // the default tracks
 	further      []*track // the other tracks, by ID
@@ -67,8 +69,9 @@ type Demuxer struct {
 	lastTime uint32        // of the last tag with a frame
 	at       time.Duration // the same, without wraps
 
-	gop      gopID
-	previous *Demuxer // see Follow; nil after the first video frame
+	gop         gopID
+	previousGOP gopID    // the last one of the previous connection
+	previous    *Demuxer // see Follow; nil after the first video frame
 
 	held      []frame
 	heldBytes int

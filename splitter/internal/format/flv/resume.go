@@ -23,6 +23,7 @@ type gopID struct {
 // Follow makes d leave out the frames that previous has passed on, if its sink is a ResumingSink.
 func (d *Demuxer) Follow(previous *Demuxer) {
 	d.previous, previous.previous = previous, nil
+	d.previousGOP = previous.gop
 }
 
 // resume looks at the first video frame of a connection. If that starts the last GOP of the previous one, it sets how
@@ -50,6 +51,9 @@ func (d *Demuxer) isNew(f *frame) bool {
 	t := f.track
 	if t == &d.video && f.isKey {
 		d.gop = gopID{crc32.ChecksumIEEE(f.data), f.dts}
+		if d.gop.checksum == d.previousGOP.checksum && d.OnReplay != nil {
+			d.OnReplay()
+		}
 	}
 	t.isRepeating = t.isRepeating && f.dts <= t.lastDTS
 	if !t.isRepeating {

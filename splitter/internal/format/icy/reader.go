@@ -26,6 +26,9 @@ var errFormatChanged = errors.New("the audio format has changed")
 
 // A Reader reads one Icecast or SHOUTcast response. It is not safe for concurrent use.
 type Reader struct {
+	OnPaced  func(time.Duration) // if set, receives the time for which Run has held back a server that is ahead
+	OnReplay func()              // if set, is called when Run finds the last frames of the previous connection
+
 	About *sdp.Session // the stream's SDP
 
 	frames     frameReader

@@ -72,6 +72,9 @@ func (r *Reader) Run(ctx context.Context, state *ReconnectDeduplicator, sink Aud
 		r.emit(f, now, sink)
 		if early := r.played - before - now.Sub(start) - maxLead; early > 0 {
 			proxy.Sleep(ctx, early)
+			if r.OnPaced != nil {
+				r.OnPaced(time.Since(now))
+			}
 		} else if now.Sub(start) > burstDuration && r.isDrained(f) {
 			proxy.Sleep(ctx, pollInterval)
 		}
@@ -92,7 +95,10 @@ func (r *Reader) resume(state *ReconnectDeduplicator, sink AudioSink) error {
 		size += len(f.data) + 80 // with the frame struct
 	}
 	now := time.Now()
-	burst = unplayed(burst, state.hashes, now.Sub(state.lastFrameAt))
+	burst, isReplay := unplayed(burst, state.hashes, now.Sub(state.lastFrameAt))
+	if isReplay && r.OnReplay != nil {
+		r.OnReplay()
+	}
 	for _, f := range burst {
 		now = now.Add(-f.duration)
 	}
@@ -107,19 +113,19 @@ func (r *Reader) resume(state *ReconnectDeduplicator, sink AudioSink) error {
 // unplayed returns the frames of the server's initial burst that were not delivered before a reconnect. hashes
 // identifies the last delivered frames. If the burst lacks them, unplayed returns enough of its newest frames to cover
 // the outage.
-func unplayed(burst []*frame, hashes []uint64, outage time.Duration) []*frame {
+func unplayed(burst []*frame, hashes []uint64, outage time.Duration) (rest []*frame, isReplay bool) {
 	sums := make([]uint64, len(burst))
 	for i, f := range burst {
 		sums[i] = maphash.Bytes(seed, f.data)
 	}
 	for end := len(burst); end >= len(hashes); end-- {
 		if slices.Equal(sums[end-len(hashes):end], hashes) {
-			return burst[end:]
+			return burst[end:], true
 		}
 	}
 	from := len(burst)
 	for ; from > 0 && outage > 0; from-- {
 		outage -= burst[from-1].duration
 	}
-	return burst[from:]
+	return burst[from:], false
 }

@@ -67,6 +67,7 @@ func (h *pesHistory) record(p []byte) {
 // delivered.
 type reconnectOverlapFilter struct {
 	pids        *pidStateTable
+	hasRepeated bool // a PES packet of the history has arrived; the Splicer clears it
 	hasMatched  bool // some PID has reached the last PES packet that it had delivered
 	hasCaughtUp bool // new packets have followed that
 	isOver      bool // all further packets pass
@@ -137,10 +138,12 @@ func (r *reconnectOverlapFilter) isRepeated(st *pidState, p []byte) bool {
 		behind := int32(last.pts - id.pts)
 		// The history says nothing about older frames. With B-frames, those may have a later PTS than its first.
 		isOlder := behind > 0 && behind < maxReplay && int32(id.pts-st.starts[0].pts) < ClockRate
+		isKnown := slices.Contains(st.starts, id)
+		r.hasRepeated = r.hasRepeated || isKnown
 		switch {
 		case id == last:
 			st.left, st.isTruncated, r.hasMatched = st.packets, false, true
-		case isOlder, slices.Contains(st.starts, id):
+		case isOlder, isKnown:
 			r.farthest, r.nearest = max(r.farthest, behind), behind
 		case r.hasMatched:
 			st.left = 0

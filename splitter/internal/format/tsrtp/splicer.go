@@ -17,6 +17,8 @@ type Splicer struct {
 	// OnResume is called before the first packet of a connection that continues the previous one exactly. That packet
 	// need not follow a PAT, for which a flow would otherwise wait. OnResume may be nil.
 	OnResume func()
+	// OnReplay is called while a connection repeats PES packets of the previous one. It may be nil.
+	OnReplay func()
 
 	remapper pidRemapper
 	pids     pidStateTable
@@ -145,6 +147,10 @@ func (s *Splicer) Splice(pkt []byte, now time.Time, emit func(pkt []byte)) {
 func (s *Splicer) dropReplay(ts []byte, now time.Time) []byte {
 	r := s.replay
 	ts = r.filter(ts, now)
+	if r.hasRepeated && s.OnReplay != nil {
+		s.OnReplay()
+		r.hasRepeated = false
+	}
 	if r.hasCaughtUp && s.needsPAT {
 		s.needsPAT = false
 		if s.OnResume != nil {

@@ -47,6 +47,7 @@ func openRadio(ctx context.Context, res *fetch.ProbedResponse) (live.Source, err
 	if err != nil {
 		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("no audio received from the radio server: %w", err))
 	}
+	s.OnPaced, s.OnReplay = res.Client.Cadence.NotePaced, res.Client.Cadence.NoteReplay
 	return &icecastSource{s, &icy.ReconnectDeduplicator{}, res.Cancel}, nil
 }
 

@@ -2,7 +2,6 @@ package progressive
 
 import (
 	"context"
-	"time"
 
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
@@ -18,18 +17,18 @@ var TSFormat = fetch.StreamFormat{
 		}
 		return &fetch.TSSource{
 			Packetizer: tsrtp.NewPacketizer(true), Reader: res.Reader, Name: "the response", Interrupt: res.Cancel,
-			Release: func() { res.Body.Close() }, Bursts: newBurstPacer(res.Client.Feed),
+			Release: func() { res.Body.Close() }, Bursts: newBurstPacer(res.Client),
 		}, nil
 	},
 	IsContinuous: true,
 }
 
 // newBurstPacer paces the initial burst of a feed's first connection too. A reconnect skips that burst, and the viewers
-// of an origin's shared response already have it. f may be nil.
-func newBurstPacer(f *live.Feed) *fetch.BurstPacer {
-	b := &fetch.BurstPacer{}
-	if f != nil && !f.IsOpen() && !f.IsResponse() {
-		b.CatchUp(time.Now())
+// of an origin's shared response already have it.
+func newBurstPacer(c *fetch.SourceHTTPClient) *fetch.BurstPacer {
+	b := &fetch.BurstPacer{Cadence: c.Cadence}
+	if f := c.Feed; f != nil && !f.IsOpen() && !f.IsResponse() {
+		b.CatchUp(c.Cadence.Now())
 	}
 	return b
 }

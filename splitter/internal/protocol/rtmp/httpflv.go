@@ -21,5 +21,6 @@ func openFLV(ctx context.Context, res *fetch.ProbedResponse) (live.Source, error
 	}
 	s := &source{stream: flv.Stream{Tags: tags}, abort: res.Cancel}
 	s.expect(res.Client.Expected, res.Client.Log, res.Client.Feed.Warn)
+	s.stream.Demuxer.OnReplay = res.Client.Cadence.NoteReplay
 	return s.open(ctx)
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/wire"
+	"weir/splitter/internal/live"
 )
 
 // A SETUP from GStreamer gets its response at once. gortsplib's server delays each by a second.
@@ -75,4 +77,38 @@ func TestErrorResponseIsFlushedBeforeClose(t *testing.T) {
 		f("nonsense\r\n\r\n", 400)
 		<-served
 	})
+}
+
+// Another edge learns in its running session that the source has proved steady, or has lost that status.
+func TestOptionsReportSteadySource(t *testing.T) {
+	for _, isPeer := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := startTestServer(t, testOptions{})
+			feed, _ := openCameraFeed(t, s, time.Now())
+			near, far := net.Pipe()
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			defer near.Close()
+			first := &wire.Request{Method: "OPTIONS", URL: "rtsp://edge/cam"}
+			viewer := &proxy.Viewer{Path: "/cam", Peer: isPeer}
+			wg.Go(func() { s.ServeRTSP(t.Context(), proxy.NewRTSPConn(pipeConn{far}, first, viewer, nil, nil)) })
+			responses := wire.NewReader(bufio.NewReader(near))
+			request := func(method, header string) wire.Header {
+				line := method + " rtsp://edge/cam/trackID=0 RTSP/1.0\r\n"
+				_, err := io.WriteString(near, line+"CSeq: 1\r\n"+header+"\r\n\r\n")
+				proxytest.Must(t, err)
+				m, err := responses.Next()
+				proxytest.Must(t, err)
+				return m.(*wire.Response).Header
+			}
+			session := request("SETUP", "Transport: RTP/AVP/TCP;unicast;interleaved=0-1").Get("Session")
+			for _, isSteady := range []bool{false, true, false} {
+				feed.SetBursts(live.Bursts{AreAllowed: true, IsSteady: isSteady})
+				got := request("OPTIONS", "Session: "+session).Get(steadyHeader)
+				if (got != "") != (isSteady && isPeer) {
+					t.Errorf("peer %v, steady %v: the header is %q", isPeer, isSteady, got)
+				}
+			}
+		})
+	}
 }

@@ -40,6 +40,8 @@ const (
 	relayHeader = "Weir-Relay"
 	// burstsHeader, in a response to DESCRIBE, says that the edge waits out long pauses of its source.
 	burstsHeader = "Weir-Bursts"
+	// steadyHeader, in a response to OPTIONS, says that this source has proved steady, and gets the ordinary timeout.
+	steadyHeader = "Weir-Steady"
 	// peerAgent is the User-Agent of an edge that takes a flow's hidden tracks. Older ones would offer them to viewers.
 	peerAgent = "Weir (all tracks)"
 )
@@ -61,6 +63,7 @@ type pullSource struct {
 	isOver atomic.Bool // a peer has sent publish.ByeReason
 
 	lastResponse moment.Time // to a request of probe
+	isSteady     atomic.Bool // that response had steadyHeader
 
 	stopped  context.Context // done when Run must return; the cause is its error
 	stop     context.CancelCauseFunc
@@ -248,6 +251,7 @@ func (s *pullSource) probe(ctx context.Context, ended <-chan struct{}) {
 		}
 		res, err := s.client.Request(ctx, "OPTIONS", "", nil, nil)
 		if err == nil && res.Code == 200 {
+			s.isSteady.Store(res.Header.Get(steadyHeader) != "")
 			s.lastResponse.Store(time.Now())
 		}
 	}
@@ -255,6 +259,9 @@ func (s *pullSource) probe(ctx context.Context, ended <-chan struct{}) {
 
 // LastResponse implements live.ProbingSource.
 func (s *pullSource) LastResponse() time.Time { return s.lastResponse.Load() }
+
+// IsSteady implements live.ProbingSource.
+func (s *pullSource) IsSteady() bool { return s.isSteady.Load() }
 
 // Close implements live.Source.
 func (s *pullSource) Close() {

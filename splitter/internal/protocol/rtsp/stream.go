@@ -182,6 +182,13 @@ func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header)
 	return f.ViewerSDP, header
 }
 
+// AddOptionsHeader is called by package rtsp for an OPTIONS request in a session.
+func (f *liveStream) AddOptionsHeader(v *proxy.Viewer, h *wire.Header) {
+	if v.Peer && f.Bursts().IsSteady {
+		h.Add(steadyHeader, "1")
+	}
+}
+
 // peerSession describes the tracks that another edge gets. It needs alternate video only from an input, since it
 // fetches the HLS and DASH of other feeds from this edge. A new process takes those over, and gets what they use.
 func (f *liveStream) peerSession(v *proxy.Viewer) *sdp.Session {
