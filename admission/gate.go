@@ -23,6 +23,7 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/hashlru"
 	"weir/proxy/host"
 	"weir/proxy/httprule"
 	"weir/proxy/manifest"
@@ -77,8 +78,9 @@ type Gate struct {
 	slots       *viewerSlotTable
 	refusals    refusalCounter
 	waits       prometheus.Histogram
-	pages       sync.Map       // the *pageRequest of each *proxy.Viewer that has one in progress
-	roster      *roster.Roster // may be nil
+	pages       sync.Map                       // the *pageRequest of each *proxy.Viewer that has one in progress
+	knownPages  *hashlru.Map[string, struct{}] // by path; see isRefusedChannel
+	roster      *roster.Roster                 // may be nil
 	redirects   redirectTable
 
 	encoders, checkers *lru.Cache[netip.Addr, struct{}] // the clients that have published, or sent a health check
@@ -118,6 +120,7 @@ func New(cfg Config) (*Gate, error) {
 	g.encoders, _ = lru.New[netip.Addr, struct{}](maxPrioritized) // fails only for size 0
 	g.checkers, _ = lru.New[netip.Addr, struct{}](maxPrioritized)
 	g.handshakeWaits, _ = lru.New[netip.Addr, time.Duration](maxPrioritized)
+	g.knownPages = hashlru.New[string, struct{}](maxKnownPages)
 	g.inherit(cfg.Handover)
 	g.slots.index = cmp.Or(cfg.Streams, g.slots.index)
 	g.streams = newProxiedStreams(g.slots.index)
@@ -373,6 +376,9 @@ func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error)
 	t, err := g.takeSlot(ctx, v, g.identify)
 	if err == nil && v.Publish {
 		g.encoders.Add(addresses.Client(v.Addr.Addr()), struct{}{})
+	}
+	if err == nil && channelFolder(v) != "" {
+		g.slots.joinChannel(slotOf(t), v)
 	}
 	if err == nil && v.Route.Exists && v.Route.Kind == proxy.RouteContinuous {
 		t = connectionTicket{t}

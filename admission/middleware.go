@@ -81,7 +81,11 @@ func (m *middleware) beginPage(r *http.Request, v *proxy.Viewer) *pageRequest {
 func (m *middleware) servePage(w *pageWriter, r *http.Request) {
 	defer w.page.end()
 	defer w.finish()
+	page := w.page
 	m.serve(w, r)
+	if !w.isStream && r.Context().Err() == nil {
+		page.gate.notePage(page.viewer, w.status)
+	}
 }
 
 func (m *middleware) serve(rw http.ResponseWriter, r *http.Request) {

@@ -24,6 +24,12 @@ const (
 	maxPageTime = 10 * time.Second
 )
 
+// A document that has begun may finish within these bounds if its stream has no room. Program guides are that large.
+const (
+	maxDocumentSize = 64 << 20
+	maxDocumentTime = time.Minute
+)
+
 // A pageRequest is a request that may be for a page. It stays in Gate.pages until its response has ended.
 type pageRequest struct {
 	gate   *Gate
@@ -41,7 +47,7 @@ func (g *Gate) beginPage(v *proxy.Viewer, k playlist.Kind) *pageRequest {
 		return nil
 	}
 	id := g.identify(v)
-	if g.isListed(v) || g.slots.isKnownStream(&id, v.Path) {
+	if g.isListed(v) || g.slots.isKnownStream(&id, v.Path) || g.isRefusedChannel(v, id) {
 		return nil
 	}
 	r := &pageRequest{gate: g, viewer: v}
@@ -89,12 +95,42 @@ func (r *pageRequest) admit(ctx context.Context) (proxy.Ticket, error) {
 	return t, nil
 }
 
-// becomeStream moves the request to the slot of its stream, or returns the refusal of that.
-func (r *pageRequest) becomeStream() error {
+// becomeStream moves the request to the slot of its stream, or returns the refusal of that. Only media counts as a
+// channel.
+func (r *pageRequest) becomeStream(isMedia bool) error {
 	r.end()
+	refused, err := r.moveTickets(r.gate.takeSlot, isMedia)
+	if err != nil {
+		refused.Failed()
+	}
+	return err
+}
+
+// tryStream is becomeStream for a document that may stay where it is. It reports whether its stream had room.
+func (r *pageRequest) tryStream() bool {
+	if _, err := r.moveTickets(r.gate.takeFreeSlot, false); err != nil {
+		return false
+	}
+	r.end()
+	return true
+}
+
+// takeFreeSlot is takeSlot without a wait or a redirect, and counts no refusal.
+func (g *Gate) takeFreeSlot(ctx context.Context, v *proxy.Viewer, identify identifyFunc) (proxy.Ticket, error) {
+	id, req := identify(v), newAdmittedViewer(ctx, v)
+	p, err := g.slots.admit(&id, req, time.Now())
+	if err != nil {
+		return nil, err
+	}
+	return p.ticket(req), nil
+}
+
+type takeSlotFunc func(context.Context, *proxy.Viewer, identifyFunc) (proxy.Ticket, error)
+
+// moveTickets moves the open tickets to the slot of the stream, up to the first that is refused.
+func (r *pageRequest) moveTickets(take takeSlotFunc, isMedia bool) (refused *pageTicket, err error) {
 	r.mu.Lock()
 	tickets, hasWaited := r.tickets, r.isFirst
-	r.tickets = nil
 	r.mu.Unlock()
 	g := r.gate
 	identify := func(v *proxy.Viewer) viewerIdentity {
@@ -106,18 +142,19 @@ func (r *pageRequest) becomeStream() error {
 		if t.isClosed() {
 			continue
 		}
-		next, err := g.takeSlot(t.ctx, r.viewer, identify)
+		next, err := take(t.ctx, r.viewer, identify)
 		if err != nil {
-			t.Failed()
-			return err
+			return t, err
 		}
 		g.slots.notePath(slotOf(next), r.viewer.Path)
+		if isMedia {
+			g.noteChannel(slotOf(next), r.viewer)
+		}
 		if err := t.replace(next); err != nil {
-			t.Failed()
-			return err
+			return t, err
 		}
 	}
-	return nil
+	return nil, nil
 }
 
 func slotOf(t proxy.Ticket) *viewerSlot {
@@ -141,8 +178,7 @@ func (r *pageRequest) mayBePage(code int, h http.Header) bool {
 	if size > maxPageSize || r.gate.isListed(r.viewer) {
 		return false
 	}
-	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
-	mediaType = strings.TrimSpace(mediaType)
+	mediaType := mediaTypeOf(h)
 	if method := r.viewer.Method; method != http.MethodGet && method != http.MethodHead {
 		return !isMediaType(mediaType) // the request has had its effect, which a retry after a refusal would repeat
 	}
@@ -150,6 +186,21 @@ func (r *pageRequest) mayBePage(code int, h http.Header) bool {
 		return hasSize && (size == 0 || playlist.Of(r.viewer.Path) == playlist.Asset)
 	}
 	return isPageType(mediaType)
+}
+
+func mediaTypeOf(h http.Header) string {
+	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+	return strings.TrimSpace(mediaType)
+}
+
+// isDocumentType reports whether a media type is that of HTML, XML or JSON.
+func isDocumentType(mediaType string) bool {
+	return mediaType == "text/html" || strings.HasSuffix(mediaType, "xml") || strings.HasSuffix(mediaType, "json")
+}
+
+// isTextType reports whether a media type is that of a document or an event stream.
+func isTextType(mediaType string) bool {
+	return isDocumentType(mediaType) || mediaType == "text/event-stream"
 }
 
 func isMediaType(mediaType string) bool {

@@ -7,8 +7,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"path"
+	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,7 +24,8 @@ type site struct {
 	*Gate
 	t        *testing.T
 	handler  proxy.Handler
-	requests int // that have reached the origin, if they come one at a time
+	requests int           // that have reached the origin, if they come one at a time
+	recorded atomic.Uint64 // refusals
 }
 
 func newSite(t *testing.T, g *Gate) *site {
@@ -36,8 +39,8 @@ func withSite(t *testing.T, flags []string, test func(*site)) {
 		s := newSite(t, newTestGate(t, flags...))
 		test(s)
 		s.slots.sample(time.Now().Add(time.Hour))
-		if st := s.slots; st.visitors != 0 || len(st.streamPaths) > 0 || len(st.http) > 0 {
-			t.Errorf("%d visitors, %d paths and %d slots are left", st.visitors, len(st.streamPaths), len(st.http))
+		if st := s.slots; st.visitors+len(st.streamPaths)+len(st.channels)+len(st.http) != 0 {
+			t.Errorf("left are %d visitors, %v, %v and %d slots", st.visitors, st.streamPaths, st.channels, len(st.http))
 		}
 		s.pages.Range(func(v, _ any) bool {
 			t.Errorf("the request for %s is left", v.(*proxy.Viewer).Path)
@@ -45,6 +48,8 @@ func withSite(t *testing.T, flags []string, test func(*site)) {
 		})
 	})
 }
+
+var mebibyte = strings.Repeat(" ", 1<<20)
 
 type siteMode struct {
 	proxytest.NextHandler
@@ -71,7 +76,12 @@ func (m *siteMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", length)
 	}
 	pause, _ := time.ParseDuration(r.FormValue("pause"))
-	for _, piece := range []string{"a", "b"} {
+	size, _ := strconv.Atoi(r.FormValue("size"))
+	pieces := []string{cmp.Or(r.FormValue("head"), "a")}
+	for range size {
+		pieces = append(pieces, mebibyte)
+	}
+	for _, piece := range append(pieces, "b") {
 		if _, err := w.Write([]byte(piece)); err != nil {
 			panic(http.ErrAbortHandler)
 		}
@@ -88,6 +98,13 @@ func (m *siteMode) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte(header), Done: func(int64) { ticket.Close() }}
 }
 
+type siteWriter struct {
+	*httptest.ResponseRecorder
+	site *site
+}
+
+func (w siteWriter) RecordRefusal(*proxy.Refusal) { w.site.recorded.Add(1) }
+
 // get returns the status of a client's request, or 0 if the response is aborted. The parameters method and user
 // describe the request.
 func (s *site) get(client int, target string) (status int) {
@@ -100,7 +117,7 @@ func (s *site) get(client int, target string) (status int) {
 			panic(p)
 		}
 	}()
-	s.handler.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
+	s.handler.ServeHTTP(siteWriter{w, s}, r.WithContext(proxy.WithViewer(r.Context(), v)))
 	if w.Code != http.StatusOK && strings.HasSuffix(w.Body.String(), "b") {
 		s.t.Errorf("%s: a refusal has the body %q", target, w.Body)
 	}
@@ -254,7 +271,7 @@ func TestOtherResponsesKeepTheirLimits(t *testing.T) {
 		radio: 503, "/s/get.php?type=video/mp2t": 503, "/s/a.jpg?type=video/mp2t&length=2": 503,
 		"/s/a.jpg?type=image/jpeg&length=99999999": 503, "/s/cam.jpg?type=multipart/x-mixed-replace": 503,
 		"/s/events?type=text/event-stream": 503, "/s/file?type=application/octet-stream&length=2": 503,
-		"/s/listed.jpg?type=image/jpeg&length=2": 503, "/s/tv?type=text/html&pause=11s": 0,
+		"/s/listed.jpg?type=image/jpeg&length=2": 503, "/tv?type=text/html&pause=11s&head=G%1F": 0,
 	} {
 		withSite(t, []string{"-admission.per-stream=1"}, func(s *site) {
 			s.streams.Add("/s/index.m3u8", []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nlisted.jpg\n"))
@@ -266,7 +283,7 @@ func TestOtherResponsesKeepTheirLimits(t *testing.T) {
 			}
 			name, query, _ := strings.Cut(target, "?")
 			if name != "/s/listed.jpg" {
-				s.want(refusal, 3, path.Dir(name)+"/other-"+path.Base(name)+"?"+query)
+				s.want(refusal, 3, path.Join(path.Dir(name), "other-"+path.Base(name))+"?"+query)
 			}
 			s.want(http.StatusOK, 2, "/s/poster.jpg?type=image/jpeg&length=2")
 		})
@@ -344,4 +361,39 @@ func TestCrowdOfAStreamWithoutAnExtensionIsPaced(t *testing.T) {
 		}
 		listeners.Wait()
 	})
+}
+
+func TestBegunDocumentFinishesAtALimit(t *testing.T) {
+	const cut = 0
+	for query, want := range map[string]int{
+		"type=application/xml&size=6":               http.StatusOK,
+		"type=text/html&pause=59s":                  http.StatusOK,
+		"type=application/json&size=63":             http.StatusOK,
+		"type=text/xml&size=6&head=%1F%8B%08":       http.StatusOK, // gzip
+		"type=text/xml&size=6&head=%FF%FE<%00t%00v": http.StatusOK, // UTF-16
+		"type=application/json&size=64":             cut,
+		"type=text/html&pause=61s":                  cut,
+		"type=text/html&size=6&head=G%1F%FF%10":     cut, // MPEG-TS
+		"type=text/html&pause=11s&head=FLV%01":      cut,
+		"type=text/plain&size=6":                    cut,
+	} {
+		withSite(t, []string{"-admission.per-client=1", "-admission.window=5m"}, func(s *site) {
+			s.want(http.StatusOK, 1, film)
+			s.want(want, 1, "/xmltv.php?"+query)
+			s.wantSlots(map[string]int{"/films/a.mp4": 1})
+			counted, recorded := s.refusals.byReason[proxy.TooMany], s.recorded.Load()
+			if counted != recorded || (recorded == 1) != (want == cut) {
+				t.Errorf("%s: %d refusals are counted, and %d recorded", query, counted, recorded)
+			}
+		})
+	}
+}
+
+func TestLongDocumentTakesAStreamsSlotIfThereIsRoom(t *testing.T) {
+	for query, stream := range map[string]string{"size=3": pagesStream, "size=5": "/epg", "pause=11s": "/epg"} {
+		withSite(t, nil, func(s *site) {
+			s.want(http.StatusOK, 1, "/epg/xmltv.php?type=application/xml&"+query)
+			s.wantSlots(map[string]int{stream: 1})
+		})
+	}
 }

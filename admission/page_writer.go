@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 )
 
 // hasMediaSession reports whether a request opens a session or sends media, whatever its response is.
@@ -29,10 +30,18 @@ type pageWriter struct {
 	page *pageRequest // nil once the response is known to be a page or none
 
 	began      time.Time // when the header was written
+	status     int
+	mediaType  string
 	written    int64
+	head       []byte // the first sniffSize bytes of the body, while page is set
+	isOverdue  bool   // the document has found no room at its stream, and may finish
+	isStream   bool   // the response is no page
 	refusal    error
 	isReplaced bool // the refusal has been sent
 }
+
+// sniffSize is how many bytes http.DetectContentType considers.
+const sniffSize = 512
 
 // Unwrap lets http.ResponseController reach the underlying writer.
 func (w *pageWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
@@ -48,8 +57,8 @@ func (w *pageWriter) WriteHeader(code int) {
 }
 
 func (w *pageWriter) inspectHeader(code int) {
-	w.began = time.Now()
 	h := w.Header()
+	w.began, w.status, w.mediaType = time.Now(), code, mediaTypeOf(h)
 	if w.page.mayBePage(code, h) {
 		if h["Content-Length"] != nil {
 			w.page = nil
@@ -73,25 +82,53 @@ type refuser struct {
 func (r refuser) Admit(context.Context, *proxy.Viewer) (proxy.Ticket, error) { return nil, r.err }
 
 func (w *pageWriter) becomeStream() {
-	w.refusal = w.page.becomeStream()
-	w.page = nil
+	isMedia := !isTextType(w.mediaType) || !w.beginsAsText()
+	w.refusal = w.page.becomeStream(isMedia)
+	w.page, w.isStream = nil, true
 }
 
-// beforeWrite returns an error if n more bytes may not be sent.
-func (w *pageWriter) beforeWrite(n int) error {
+// beginsAsText reports whether the body so far is text or gzip. PHP scripts send MPEG-TS as text/html by default.
+func (w *pageWriter) beginsAsText() bool {
+	sniffed := http.DetectContentType(w.head)
+	return strings.HasPrefix(sniffed, "text/") || sniffed == "application/x-gzip"
+}
+
+func (w *pageWriter) exceeds(size int64, d time.Duration) bool {
+	return w.written > size || time.Since(w.began) > d
+}
+
+// leavePages handles a response that has become too long for a page.
+func (w *pageWriter) leavePages() {
+	mayFinish := isDocumentType(w.mediaType) && w.beginsAsText() && !w.exceeds(maxDocumentSize, maxDocumentTime)
+	if !mayFinish {
+		w.becomeStream()
+		return
+	}
+	if !w.isOverdue && w.page.tryStream() {
+		w.page, w.isStream = nil, true
+	}
+	w.isOverdue = true
+}
+
+// beforeWrite returns an error if b may not be sent.
+func (w *pageWriter) beforeWrite(b []byte) error {
 	if w.began.IsZero() {
 		w.WriteHeader(http.StatusOK)
 	}
-	w.written += int64(n)
-	if w.page != nil && (w.written > maxPageSize || time.Since(w.began) > maxPageTime) {
-		w.becomeStream()
+	if w.page == nil {
+		return w.refusal
+	}
+	w.written += int64(len(b))
+	w.head = append(w.head, b[:min(len(b), sniffSize-len(w.head))]...)
+	if w.exceeds(maxPageSize, maxPageTime) {
+		w.leavePages()
 	}
 	return w.refusal
 }
 
 // Write implements io.Writer.
 func (w *pageWriter) Write(b []byte) (int, error) {
-	if err := w.beforeWrite(len(b)); err != nil {
+	if err := w.beforeWrite(b); err != nil {
 		return 0, err
 	}
 	return w.ResponseWriter.Write(b)
@@ -110,7 +147,7 @@ func (w *pageWriter) Flush() { _ = w.FlushError() } // the next write reports th
 
 // FlushError flushes the response. http.ResponseController calls it.
 func (w *pageWriter) FlushError() error {
-	if err := w.beforeWrite(0); err != nil {
+	if err := w.beforeWrite(nil); err != nil {
 		return err
 	}
 	return http.NewResponseController(w.ResponseWriter).Flush()
@@ -137,7 +174,21 @@ func (w *pageWriter) finish() {
 		panic(p)
 	}
 	if !w.isReplaced {
+		recordCut(w.ResponseWriter, proxy.Refused(w.refusal))
 		panic(http.ErrAbortHandler) // a truncated response must not look complete
+	}
+}
+
+// recordCut passes the refusal of a begun response to the writer, at or below w, that records how the request ends.
+func recordCut(w http.ResponseWriter, r *proxy.Refusal) {
+	if r.Reason == proxy.Redirected {
+		r = refuse(proxy.Full, "this edge has no room, and the response has begun")
+	}
+	switch w := w.(type) {
+	case optional.RefusalRecorder[*proxy.Refusal]:
+		w.RecordRefusal(r)
+	case optional.Unwrapper:
+		recordCut(w.Unwrap(), r)
 	}
 }
 
@@ -145,10 +196,16 @@ func (w *pageWriter) finish() {
 func (m *fastMiddleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy.FastResponse {
 	defer page.end()
 	h := p.OfferTo(m.hitter)
-	if h == nil || (h.Wait == nil && page.mayBePage(describedBy(h.Header))) {
+	if h == nil {
+		return nil
+	}
+	status, header := describedBy(h.Header)
+	if h.Wait == nil && page.mayBePage(status, header) {
+		page.gate.notePage(p.Viewer, status)
 		return h
 	}
-	if page.becomeStream() != nil {
+	isMedia := h.Wait == nil && !isTextType(mediaTypeOf(header))
+	if page.becomeStream(isMedia) != nil {
 		h.Done(0)
 		return nil
 	}

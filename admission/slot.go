@@ -51,7 +51,8 @@ type viewerSlot struct {
 	prev, next *viewerSlot    // links in the idle list; nil while a request is open
 	index      int            // position in table.slots
 
-	streamPath string // see viewerSlotTable.notePath
+	streamPath    string // see viewerSlotTable.notePath
+	channelFolder string // see channelFolder
 
 	others       []otherTitle
 	overlapSince time.Time // since when there are others

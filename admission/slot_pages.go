@@ -98,6 +98,11 @@ func (st *viewerSlotTable) isKnownStream(id *viewerIdentity, path string) bool {
 func (st *viewerSlotTable) notePath(p *viewerSlot, path string) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
+	st.countPath(p, path)
+}
+
+// countPath is notePath for a caller that holds st.mu.
+func (st *viewerSlotTable) countPath(p *viewerSlot, path string) {
 	if p.streamPath == "" && !p.released {
 		p.streamPath = strings.Clone(path)
 		addCount(st.streamPaths, p.streamPath, 1)

@@ -56,6 +56,7 @@ type viewerSlotTable struct {
 	otherViewers  map[string]int             // by title; see otherTitle
 	heldPlaces    map[string]int             // likewise, including those that are not counted
 	streamPaths   map[string]int             // see notePath
+	channels      map[string]int             // by channelFolder
 	renames       uint64                     // the last result of index.Renames
 	lastPlayed    map[netip.Addr]*viewerSlot // the slot of each client's latest request for a manifest
 }
@@ -73,7 +74,8 @@ func newSlotTable(o *Options, begin func(*viewerIdentity) error) *viewerSlotTabl
 		subjects: map[string]int{}, http: map[httpSlotKey]*viewerSlot{}, remote: &clusterUsage{},
 		byRosterID: map[roster.ID]*viewerSlot{}, onChange: func() {}, onRemove: func(time.Time) {},
 		folderViewers: map[string]int{}, heldPlaces: map[string]int{}, streamPaths: map[string]int{},
-		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{}}
+		index: manifest.NewIndex(), otherViewers: map[string]int{}, lastPlayed: map[netip.Addr]*viewerSlot{},
+		channels: map[string]int{}}
 	l.described, _ = simplelru.NewLRU[netip.AddrPort, time.Time](maxRemembered, nil)
 	l.kicked, _ = simplelru.NewLRU[httpSlotKey, time.Time](maxKicked, nil) // fails only for size 0
 	l.idle.prev, l.idle.next = &l.idle, &l.idle
@@ -166,11 +168,19 @@ func (st *viewerSlotTable) countParallel(p *viewerSlot, n int) {
 	}
 }
 
-// checkNewViewer applies all limits. st.mu must be held.
+// checkNewViewer applies all limits, and load shedding. st.mu must be held.
 func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 	if id.isAwaited && !isAtLimit(st.clusterCount(countBySubject, id.subject), id.max) { // max is part of a credential
 		return nil
 	}
+	if err := st.checkRoom(id); err != nil || st.checkNew == nil {
+		return err
+	}
+	return st.checkNew(id)
+}
+
+// checkRoom is checkLimits with the limit of this edge. st.mu must be held.
+func (st *viewerSlotTable) checkRoom(id *viewerIdentity) error {
 	if err := st.checkLimits(id); err != nil {
 		return err
 	}
@@ -178,10 +188,7 @@ func (st *viewerSlotTable) checkNewViewer(id *viewerIdentity) error {
 	if !id.isPublisher() && isAtLimit(st.counted-st.publishers-id.replaced(), perEdge) {
 		return refuseAtLimit(proxy.Full, "this edge's viewer limit reached (-admission.per-edge)")
 	}
-	if st.checkNew == nil {
-		return nil
-	}
-	return st.checkNew(id)
+	return nil
 }
 
 // isPlaying reports whether an HTTP viewer holds a slot and has requested a playlist or segment.
@@ -358,6 +365,7 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 	st.countSlot(p.stream, -1)
 	st.countParallel(p, -max(p.open-1, 0))
 	addCount(st.streamPaths, p.streamPath, -1)
+	addCount(st.channels, p.channelFolder, -1)
 	st.dropOthers(p, func(otherTitle) bool { return true })
 	if st.lastPlayed[p.client] == p {
 		delete(st.lastPlayed, p.client)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 	"weir/proxy/outcome"
 	"weir/proxy/proxytest"
 )
@@ -56,9 +57,14 @@ func TestRequestsAreRecorded(t *testing.T) {
 	both := func(first, second http.HandlerFunc) http.HandlerFunc {
 		return func(w http.ResponseWriter, r *http.Request) { first(w, r); second(w, r) }
 	}
+	cut := func(w http.ResponseWriter, _ *http.Request) {
+		w.(optional.RefusalRecorder[*proxy.Refusal]).RecordRefusal(&proxy.Refusal{Reason: proxy.Full})
+		panic(http.ErrAbortHandler)
+	}
 	const short, long = time.Second, 3 * time.Second
 	f("/1.ts", short, both(half, half), "200 8 ")
 	f("/1.ts", short, half, "200 4 truncated")
+	f("/guide", short, both(half, cut), "200 4 full")
 	f("/1.ts", short, both(half, hang), "200 4 closed")
 	f("/1.ts", long, both(half, hang), "200 4 origin-slow")
 	f("/1.ts", short, refuse, "503 12 origin-down")

@@ -39,7 +39,8 @@ type responseGuard struct {
 	isHijacked       bool
 	hijackedAt       int64 // the bytes that the socket had written by then
 	writeErr         error
-	isAbandoned      bool // the handler has failed because the client had left
+	isAbandoned      bool           // the handler has failed because the client had left
+	lateRefusal      *proxy.Refusal // why the handler aborts a response that has begun; may be nil
 }
 
 // Unwrap is for [http.ResponseController].
@@ -92,7 +93,9 @@ var _ optional.RefusalRecorder[*proxy.Refusal] = (*responseGuard)(nil)
 func (w *responseGuard) RecordRefusal(r *proxy.Refusal) {
 	if w.status == 0 {
 		w.outcome.Refusal = r
+		return
 	}
+	w.lateRefusal = r
 }
 
 // Write implements [http.ResponseWriter].
@@ -200,6 +203,8 @@ func (w *responseGuard) completeRecord(isComplete, wasStopped bool) {
 	switch {
 	case wasStopped:
 		rec.Reason = outcome.Closed
+	case w.lateRefusal != nil && w.ctx.Err() == nil:
+		rec.Refusal = w.lateRefusal
 	case w.writeErr != nil && !w.isAbandoned:
 		rec.Reason = reasonOfWriteError(w.writeErr)
 	case w.ctx.Err() == nil && isUnanswered: // the handler has panicked
