@@ -182,7 +182,7 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 	fs.DurationVar(&o.Timeout, "splitter.timeout", 5*time.Second,
 		"how long an origin may take to respond, or send no media, before the edge reconnects. Unless this is set, "+
 			"the last RTSP origin to be tried gets twice as long to start, and a continuous HTTP source without an "+
-			"alternative may be silent for 15s")
+			"alternative may be silent for 15s until it has delivered steadily for 15s")
 	fs.StringVar(&o.Transport, "splitter.transport", "tcp",
 		"`tcp|udp|auto` is the RTSP transport for pulls from origins. auto tries UDP, and falls back to TCP after "+
 			"3s")
