@@ -65,9 +65,10 @@ func (res Response) isCompared() bool {
 	return res.hasPosition() && res.Header["Set-Cookie"] == nil && !cachecontrol.Has(res.Header, "private")
 }
 
-// IsNewer reports whether res is a later version of a live manifest than other.
+// IsNewer reports whether res is a live manifest, and a later version than other.
 func (res Response) IsNewer(other Response) bool {
-	return res.hasPosition() && other.hasPosition() && other.Manifest.position.IsBefore(res.Manifest.position)
+	isLive := res.hasPosition() && !res.Manifest.position.IsEnded
+	return isLive && other.hasPosition() && other.Manifest.position.IsBefore(res.Manifest.position)
 }
 
 // LastSegment returns the path of the last segment that res lists, or "" unless it is a media playlist. base is the
