@@ -53,9 +53,9 @@ const (
 // verdictTTL is how long an edge may admit a credential after an origin has accepted it.
 const verdictTTL = 30 * time.Second
 
-// Each seed draws two worlds. In a fleet, a viewer of any mode is served if any origin can. In a trial, one audience
-// plays a stream directly and through an edge, and the direct run says what is right. Repeat one with
-// -run NoHarm/^SEED$ -seeds 2000 -trace-origins.
+// Each seed draws three worlds. In a fleet, a viewer of any mode is served if any origin can. In a trial, one audience
+// plays a stream directly and through an edge, and the direct run says what is right. A mishap does the same with
+// origins that falter. Repeat one with -run NoHarm/^SEED$ -seeds 2000 -trace-origins.
 func TestEdgeDoesNoHarm(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -65,6 +65,9 @@ func TestEdgeDoesNoHarm(t *testing.T) {
 			})
 			t.Run("trial", func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { drawTrial(t, seed).run() })
+			})
+			t.Run("mishap", func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { drawMishap(t, seed).run() })
 			})
 		})
 	}
