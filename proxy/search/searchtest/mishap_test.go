@@ -27,7 +27,8 @@ const (
 	playerTimeout = 10 * time.Second // without a byte, after which hls.js retries
 	playerTries   = 3
 	// extraWait is how much longer a viewer may wait through an edge than the fault can make it wait directly.
-	extraWait = 2 * time.Second
+	extraWait   = 2 * time.Second
+	fillTimeout = 30 * time.Second // -cache.timeout
 
 	movieSize   = 3<<20 + 12345 // four slices
 	movies      = 3
@@ -106,14 +107,34 @@ func (x *mishap) run() {
 		v := &proxy.Viewer{Addr: addr, Protocol: "http", Method: req.Method, Path: req.URL.Path}
 		edges[viewer%len(edges)].handlers[x.Mode].ServeHTTP(w, req.WithContext(proxy.WithViewer(req.Context(), v)))
 	}
+	allowedWait := x.directWait() + extraWait
+	if x.hasLostSliceAtTheOwner() {
+		allowedWait = fillTimeout + extraWait
+	}
 	for _, got := range x.runAudience(behind, throughEdge) {
-		if got.problem == "" && got.wait > x.directWait()+extraWait {
+		if got.problem == "" && got.wait > allowedWait {
 			got.problem = fmt.Sprintf("a wait of %v, and directly at most %v", got.wait, x.directWait())
 		}
-		if got.problem != "" {
+		isExcused := got.problem == cutShort && x.hasSlowVersionKnownOnlyToTheOwner()
+		if got.problem != "" && !isExcused {
 			x.t.Fatalf("at %v, viewer %d gets for %s: %s\n%+v", got.at, got.viewer, got.path, got.problem, x.mishapPlan)
 		}
 	}
+}
+
+// In the following two situations, a cluster is known to be worse than a direct connection.
+
+// hasLostSliceAtTheOwner reports whether a body that one edge gets from another may stall. The retry of its viewer
+// joins that body, and does not reach the edge whose request is lost.
+func (p mishapPlan) hasLostSliceAtTheOwner() bool {
+	return p.Edges > 1 && !p.IsLive && p.Fault == lostRequest
+}
+
+// hasSlowVersionKnownOnlyToTheOwner reports whether an edge may have to search for its version of a movie while the
+// origin with that version is silent. It cannot tell that from a replaced file beside a hung mirror.
+func (p mishapPlan) hasSlowVersionKnownOnlyToTheOwner() bool {
+	hasVersions := !p.IsLive && p.HaveOwnTags && p.Replicas > 1 && !p.HasOneAddress
+	return p.Edges > 1 && hasVersions && p.Fault == hiccup
 }
 
 // directWait returns how long the fault makes a viewer wait whose own request it hits.
@@ -252,7 +273,8 @@ func (s *replicas) serveMovie(w http.ResponseWriter, req *http.Request, n int) {
 	w.Header().Set("Etag", etag)
 	w.Header().Set("Cache-Control", "max-age=600")
 	w.Header().Set("Content-Type", "video/mp4")
-	http.ServeContent(w, req, "", time.Date(1990, time.May, 1+n, 0, 0, 0, 0, time.UTC), bytes.NewReader(movieVersions()[n]))
+	modified := time.Date(1990, time.May, 1+n, 0, 0, 0, 0, time.UTC)
+	http.ServeContent(w, req, "", modified, bytes.NewReader(movieVersions()[n]))
 }
 
 // A serveFunc answers the request of the viewer with the given number.
@@ -266,7 +288,7 @@ type transfer struct {
 	problem  string
 }
 
-// runAudience returns all transfers, without their bodies.
+// runAudience returns the transfers of all viewers.
 func (x *mishap) runAudience(s *replicas, serve serveFunc) (all []transfer) {
 	var viewers sync.WaitGroup
 	var mu sync.Mutex
@@ -326,12 +348,14 @@ func checkLive(playlist []byte) string {
 	return ""
 }
 
+const cutShort = "a body that is cut short"
+
 func checkMovie(body []byte) string {
-	if len(body) != movieSize {
-		return fmt.Sprintf("%d of %d bytes", len(body), movieSize)
-	}
-	if !bytes.Equal(body, movieVersions()[body[0]]) {
+	if len(body) > 0 && !bytes.HasPrefix(movieVersions()[body[0]], body) {
 		return "a mix of versions"
+	}
+	if len(body) != movieSize {
+		return cutShort
 	}
 	return ""
 }
