@@ -14,10 +14,11 @@
 //     path_rules.go and credential.go those of -rule, and verdict.go the lifetime of an accepted credential.
 //   - Fill. On a miss, one fill per key (fill.go) fetches the object for all waiting viewers. Package sharing decides
 //     what it sends and who may have the response, and denial.go takes a denied viewer through that package's steps.
-//     join.go spares the usual viewer of another's fill that work.
+//     join.go spares the usual viewer of another's fill that work, and fill_late.go repeats a lost origin request.
 //     Package originbody reads the response, fill_lifetime.go decides how long it is valid, and fill_response.go stores
 //     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
 //     document.go has the fills of anything but media, and own_range.go the ranges that are not sliced.
+//     replicas.go finishes a response whose slice has another version.
 //   - Respond. response.go serves the object, response_gzip.go compresses long playlists, cache_status.go writes
 //     Cache-Status, downstream.go the headers for other caches, and package cors allows sites to read it.
 //     If the response cannot be shared, each request is proxied separately, as unsafe methods are (forward.go).
