@@ -260,13 +260,21 @@ func (x *trial) checkSegment(p *play, got *fetch, plays []*play) {
 		x.failf("at %v, %v gets the wrong media for %s: %.300s", got.from, p.Addr, got.req.URL, got.text)
 	}
 	isMixed := got.listedBy != "" && got.listedBy != encoder
-	if !isMixed || x.isNearOutage(got) {
+	if !isMixed || x.isNearOutage(got) || x.mayTakeDenialForLack() {
 		return
 	}
 	if !x.isNearFailback(got, plays) && !x.wasFilledUnlisted(got, plays) {
 		x.failf("at %v, %v gets %s from %s, but its playlist from %s", got.from, p.Addr, got.req.URL, encoder,
 			got.listedBy)
 	}
+}
+
+// mayTakeDenialForLack reports whether origins with sessions deny with 404. The fills that the edge tries without a
+// viewer's credential then make the origin of its playlist seem to lack a file.
+func (x *trial) mayTakeDenialForLack() bool {
+	p := x.policy
+	isDeniedBy404 := p.Denial == "404" && p.Check != noCheck && p.OnSegments
+	return x.mode == filled && isDeniedBy404 && p.Sessions != noSessions
 }
 
 // wasFilledUnlisted reports whether a segment outside its manifest's folder was first requested at an edge that had
