@@ -23,7 +23,7 @@ type Cadence struct {
 	last         time.Time // the latest packet, by the clock of Now
 	runStart     time.Time // the end of the latest gap, plus the time that was paced since
 	longestPause time.Duration
-	isSteady     bool
+	longestRun   time.Duration
 	hasReplayed  bool
 }
 
@@ -66,7 +66,7 @@ func (c *Cadence) NotePacket() {
 		c.longestPause = max(c.longestPause, gap)
 	}
 	c.last = now
-	c.isSteady = c.isSteady || now.Sub(c.runStart) >= steadyAfter
+	c.longestRun = max(c.longestRun, now.Sub(c.runStart))
 }
 
 // NotePaced records that Weir itself has timed the packets for d, which therefore says nothing about the source. It
@@ -89,6 +89,7 @@ type CadenceStatus struct {
 	Silence      time.Duration // since the latest packet; centuries before the first
 	LongestPause time.Duration // 0 unless one has exceeded BurstGap
 	IsSteady     bool          // it has been at some time
+	IsOneBurst   bool          // all packets have arrived at once, and a pause has followed
 	HasReplayed  bool
 }
 
@@ -96,8 +97,10 @@ type CadenceStatus struct {
 func (c *Cadence) Status() CadenceStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	silence := c.clock().Sub(c.last)
+	isPausing := !c.last.IsZero() && silence > 2*steadyGap
 	return CadenceStatus{
-		Silence: c.clock().Sub(c.last), LongestPause: c.longestPause,
-		IsSteady: c.isSteady, HasReplayed: c.hasReplayed,
+		Silence: silence, LongestPause: c.longestPause, HasReplayed: c.hasReplayed,
+		IsSteady: c.longestRun >= steadyAfter, IsOneBurst: isPausing && c.longestRun < steadyGap,
 	}
 }

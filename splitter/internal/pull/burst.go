@@ -27,6 +27,9 @@ func (s *upstreamSession) learnCadence() {
 		known[s.link.Origin] = replaysMedia
 	case found.IsSteady && known[s.link.Origin] == unknownCadence:
 		known[s.link.Origin] = steadyCadence
+	case found.IsOneBurst && known[s.link.Origin] == steadyCadence:
+		// It has turned bursty, and would be dropped after each burst until the feed gives up.
+		known[s.link.Origin] = unknownCadence
 	}
 }
 

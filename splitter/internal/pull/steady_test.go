@@ -177,6 +177,27 @@ func TestTimeoutAfterReconnect(t *testing.T) {
 	}
 }
 
+func TestSteadySourceThatTurnsBurstyIsDroppedOnce(t *testing.T) {
+	const s = time.Second
+	for _, format := range []channelFormat{tsChannel, radioChannel} {
+		var isBursty atomic.Bool
+		c := &liveChannel{channelFormat: format, backlog: s, next: func(int) (_, _ time.Duration) {
+			if isBursty.Load() {
+				return 8 * s, 8 * s
+			}
+			return s / 5, s / 5
+		}}
+		runChannel(t, "", c, func(t *testing.T, c *liveChannel, feed *openedFeed) {
+			proxy.Sleep(t.Context(), 20*s)
+			isBursty.Store(true)
+			proxy.Sleep(t.Context(), 3*time.Minute)
+			if c.dials.Load() != 2 || feed.State() != live.Up {
+				t.Errorf("%d connections, state %v", c.dials.Load(), feed.State())
+			}
+		})
+	}
+}
+
 func TestDropoutFailsSteadySource(t *testing.T) {
 	f := func(name string, dropout time.Duration, want bool) {
 		c := &liveChannel{channelFormat: tsChannel, next: func(write int) (_, _ time.Duration) {

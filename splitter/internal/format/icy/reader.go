@@ -28,6 +28,7 @@ var errFormatChanged = errors.New("the audio format has changed")
 type Reader struct {
 	OnPaced  func(time.Duration) // if set, receives the time for which Run has held back a server that is ahead
 	OnReplay func()              // if set, is called when Run finds the last frames of the previous connection
+	OnHeld   func()              // is called for each frame that is held back after a reconnect; may be nil
 
 	About *sdp.Session // the stream's SDP
 

@@ -91,6 +91,9 @@ func (r *Reader) resume(state *ReconnectDeduplicator, sink AudioSink) error {
 		if err != nil {
 			return err
 		}
+		if r.OnHeld != nil {
+			r.OnHeld()
+		}
 		burst = append(burst, &frame{bytes.Clone(f.data), f.duration, f.format})
 		size += len(f.data) + 80 // with the frame struct
 	}

@@ -47,7 +47,8 @@ func openRadio(ctx context.Context, res *fetch.ProbedResponse) (live.Source, err
 	if err != nil {
 		return nil, fetch.PreferTimeout(ctx, fmt.Errorf("no audio received from the radio server: %w", err))
 	}
-	s.OnPaced, s.OnReplay = res.Client.Cadence.NotePaced, res.Client.Cadence.NoteReplay
+	cadence := res.Client.Cadence
+	s.OnPaced, s.OnReplay, s.OnHeld = cadence.NotePaced, cadence.NoteReplay, cadence.NotePacket
 	return &icecastSource{s, &icy.ReconnectDeduplicator{}, res.Cancel}, nil
 }
 
