@@ -60,7 +60,7 @@ func (g *Gate) noteChannel(p *viewerSlot, v *proxy.Viewer) {
 	g.slots.countChannel(p, folder)
 }
 
-// joinChannel keeps a channel known for as long as p lasts, if v is a further viewer of one.
+// joinChannel keeps a channel known while p is in use, if v is a further viewer of one.
 func (st *viewerSlotTable) joinChannel(p *viewerSlot, v *proxy.Viewer) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -72,7 +72,7 @@ func (st *viewerSlotTable) joinChannel(p *viewerSlot, v *proxy.Viewer) {
 
 // countChannel counts p as a viewer of a channel in folder. st.mu must be held.
 func (st *viewerSlotTable) countChannel(p *viewerSlot, folder string) {
-	if p.channelFolder == "" && !p.released {
+	if p.channelFolder == "" && !p.released && p.open > 0 {
 		p.channelFolder = strings.Clone(folder)
 		addCount(st.channels, p.channelFolder, 1)
 	}

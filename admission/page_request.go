@@ -95,11 +95,11 @@ func (r *pageRequest) admit(ctx context.Context) (proxy.Ticket, error) {
 	return t, nil
 }
 
-// becomeStream moves the request to the slot of its stream, or returns the refusal of that. Only media counts as a
-// channel.
-func (r *pageRequest) becomeStream(isMedia bool) error {
+// becomeStream moves the request to the slot of its stream, or returns the refusal of that. isChannel says that the
+// response is long, and no text.
+func (r *pageRequest) becomeStream(isChannel bool) error {
 	r.end()
-	refused, err := r.moveTickets(r.gate.takeSlot, isMedia)
+	refused, err := r.moveTickets(r.gate.takeSlot, isChannel)
 	if err != nil {
 		refused.Failed()
 	}
@@ -128,7 +128,7 @@ func (g *Gate) takeFreeSlot(ctx context.Context, v *proxy.Viewer, identify ident
 type takeSlotFunc func(context.Context, *proxy.Viewer, identifyFunc) (proxy.Ticket, error)
 
 // moveTickets moves the open tickets to the slot of the stream, up to the first that is refused.
-func (r *pageRequest) moveTickets(take takeSlotFunc, isMedia bool) (refused *pageTicket, err error) {
+func (r *pageRequest) moveTickets(take takeSlotFunc, isChannel bool) (refused *pageTicket, err error) {
 	r.mu.Lock()
 	tickets, hasWaited := r.tickets, r.isFirst
 	r.mu.Unlock()
@@ -147,7 +147,7 @@ func (r *pageRequest) moveTickets(take takeSlotFunc, isMedia bool) (refused *pag
 			return t, err
 		}
 		g.slots.notePath(slotOf(next), r.viewer.Path)
-		if isMedia {
+		if isChannel {
 			g.noteChannel(slotOf(next), r.viewer)
 		}
 		if err := t.replace(next); err != nil {

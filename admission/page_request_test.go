@@ -24,7 +24,8 @@ type site struct {
 	*Gate
 	t        *testing.T
 	handler  proxy.Handler
-	requests int           // that have reached the origin, if they come one at a time
+	requests int // that have reached the origin, if they come one at a time
+	watching sync.WaitGroup
 	recorded atomic.Uint64 // refusals
 }
 
@@ -38,6 +39,7 @@ func withSite(t *testing.T, flags []string, test func(*site)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSite(t, newTestGate(t, flags...))
 		test(s)
+		s.watching.Wait()
 		s.slots.sample(time.Now().Add(time.Hour))
 		if st := s.slots; st.visitors+len(st.streamPaths)+len(st.channels)+len(st.http) != 0 {
 			t.Errorf("left are %d visitors, %v, %v and %d slots", st.visitors, st.streamPaths, st.channels, len(st.http))

@@ -82,8 +82,10 @@ type refuser struct {
 func (r refuser) Admit(context.Context, *proxy.Viewer) (proxy.Ticket, error) { return nil, r.err }
 
 func (w *pageWriter) becomeStream() {
-	isMedia := !isTextType(w.mediaType) || !w.beginsAsText()
-	w.refusal = w.page.becomeStream(isMedia)
+	isText := isTextType(w.mediaType) && w.beginsAsText()
+	size, err := strconv.ParseInt(w.Header().Get("Content-Length"), 10, 64)
+	isSmall := err == nil && size <= maxPageSize // as a key is
+	w.refusal = w.page.becomeStream(!isText && !isSmall)
 	w.page, w.isStream = nil, true
 }
 
@@ -204,8 +206,7 @@ func (m *fastMiddleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy
 		page.gate.notePage(p.Viewer, status)
 		return h
 	}
-	isMedia := h.Wait == nil && !isTextType(mediaTypeOf(header))
-	if page.becomeStream(isMedia) != nil {
+	if page.becomeStream(false) != nil {
 		h.Done(0)
 		return nil
 	}

@@ -52,7 +52,7 @@ type viewerSlot struct {
 	index      int            // position in table.slots
 
 	streamPath    string // see viewerSlotTable.notePath
-	channelFolder string // see channelFolder
+	channelFolder string // counts in viewerSlotTable.channels while a request is open
 
 	others       []otherTitle
 	overlapSince time.Time // since when there are others

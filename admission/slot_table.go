@@ -365,7 +365,7 @@ func (st *viewerSlotTable) remove(p *viewerSlot) {
 	st.countSlot(p.stream, -1)
 	st.countParallel(p, -max(p.open-1, 0))
 	addCount(st.streamPaths, p.streamPath, -1)
-	addCount(st.channels, p.channelFolder, -1)
+	addCount(st.channels, p.channelFolder, -min(p.open, 1))
 	st.dropOthers(p, func(otherTitle) bool { return true })
 	if st.lastPlayed[p.client] == p {
 		delete(st.lastPlayed, p.client)
@@ -394,6 +394,7 @@ func (st *viewerSlotTable) beginRequest(p *viewerSlot, id *viewerIdentity) {
 		return
 	}
 	p.unlink()
+	addCount(st.channels, p.channelFolder, 1)
 	if p.download {
 		st.reserve(p, st.requestRate(&p.viewerIdentity))
 		st.notify()
@@ -421,6 +422,7 @@ func (st *viewerSlotTable) endRequestLocked(p *viewerSlot) {
 		st.countParallel(p, -1)
 		return
 	}
+	addCount(st.channels, p.channelFolder, -1)
 	if !p.succeeded { // a client that has only received errors must not keep a slot
 		st.remove(p)
 		st.restorePredecessor(p)
