@@ -70,17 +70,23 @@ func (c *Cache) sendPending(pending *pendingRequests, a *fillRequest, p *pending
 	if second == nil {
 		return res, err
 	}
-	if err == nil && pending.claim(p, res) {
+	if err == nil && !mayBeSuperseded(res) && pending.claim(p, res) {
 		second.cancel()
 	}
 	<-second.done
 	if p.winner == nil {
-		return nil, err
+		return res, err
 	}
 	if p.winner != res {
 		closeBody(res)
 	}
 	return p.winner, nil
+}
+
+// mayBeSuperseded reports whether res is an error with which a transcoder may drop a request in favor of a later one.
+func mayBeSuperseded(res *http.Response) bool {
+	code := res.StatusCode
+	return code >= http.StatusInternalServerError || code == http.StatusConflict || code == http.StatusTooManyRequests
 }
 
 func (s *pendingRequests) add(p *pendingRequest) {

@@ -83,6 +83,9 @@ func TestLateFillIsSentTwice(t *testing.T) {
 	f("blocking reload", scene{"/a.m3u8?_HLS_msn=9", 0, []lateReply{{25 * s, 200}}, retries}, 200, 25*s, 1)
 	f("hung origin", scene{"/a.ts", 0, []lateReply{lostReply}, retries}, 504, 60*s, 2)
 	f("first breaks", scene{"/a.ts", 0, []lateReply{{11 * s, 0}, {2 * s, 200}}, retries}, 200, 12*s, 2)
+	f("first is superseded", scene{"/a.ts", 0, []lateReply{{11 * s, 503}, {20 * s, 200}}, retries}, 200, 30*s, 2)
+	f("both fail", scene{"/a.ts", 0, []lateReply{{11 * s, 503}, {2 * s, 500}}, retries[:3]}, 503, 12*s, 2)
+	f("first lacks it", scene{"/a.ts", 0, []lateReply{{11 * s, 404}, lostReply}, retries[:3]}, 404, 11*s, 2)
 
 	slow := lateReply{45 * s, 200}
 	f("slow transcoder", scene{"/a.ts", 0, []lateReply{slow}, retries}, 200, 45*s, 2)
