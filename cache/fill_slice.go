@@ -15,6 +15,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/forward"
 	"weir/proxy/outcome"
 	"weir/proxy/search"
 )
@@ -24,7 +25,7 @@ func (s *storage) ReadPart(
 	ctx context.Context, info store.MetadataProvider, from, to int64, read func(context.Context, io.Reader) error,
 ) error {
 	o := info.(*object)
-	slice := sliceRequest{meta: o.meta.Load(), pending: &o.pendingSlices, from: from, to: to}
+	slice := sliceRequest{meta: o.meta.Load(), object: o, from: from, to: to}
 	return s.source.readRange(ctx, slice, read)
 }
 
@@ -37,8 +38,8 @@ type sliceRequest struct {
 	referer  []string          // likewise, for a personal copy
 	from, to int64
 
-	pending *pendingRequests                            // of the object, if other viewers may wait for these bytes
-	send    func(*http.Request) (*http.Response, error) // replaces Cache.sendFill; may be nil
+	object *object                                     // nil unless other viewers may wait for these bytes
+	send   func(*http.Request) (*http.Response, error) // replaces Cache.sendFill; may be nil
 }
 
 // sliceRequest returns the request for missing bytes that this viewer needs. It has the viewer's own unkeyed
@@ -63,7 +64,7 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 		return nil
 	}
 	own := v.sliceRequest(m)
-	own.pending = &o.pendingSlices
+	own.object = o
 	return v.c.fetcherFor(own)
 }
 
@@ -106,9 +107,13 @@ func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.Ra
 	switch {
 	case r.send != nil:
 		file.Send = r.send
-	case r.pending != nil:
+	case r.object != nil:
 		file.Send = func(req *http.Request) (*http.Response, error) {
-			return c.sendPending(r.pending, a, &pendingRequest{req: req, span: span, attempts: new(search.Attempts)})
+			if r.object.responses.Load() == 0 {
+				req = req.WithContext(forward.WithRestart(req.Context()))
+			}
+			p := &pendingRequest{req: req, span: span, attempts: new(search.Attempts)}
+			return c.sendPending(&r.object.pendingSlices, a, p)
 		}
 	}
 	return file.Open(span)

@@ -29,6 +29,7 @@ type object struct {
 	fillTrace atomic.Pointer[outcome.Trace]
 
 	pendingSlices pendingRequests
+	responses     atomic.Int32 // that have begun, if the object is sliced
 	version       versionSearch
 
 	// These are kept for an object that depends on a credential; see noteAccepted.

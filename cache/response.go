@@ -214,6 +214,10 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 		w.setHeader(m, b, now)
 		w.w.WriteHeader(b.code)
 	}
+	if m.Sliced {
+		b.o.responses.Add(1)
+		defer b.o.responses.Add(-1)
+	}
 	if b.multipart != nil {
 		w.extendDeadline()
 		w.writeString(b.multipart.Heads[i])

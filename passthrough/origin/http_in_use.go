@@ -15,6 +15,10 @@ import (
 // origins are of no use in place of its own: another version of the file cuts the download, and an old, ended playlist
 // ends the broadcast for good. While the origin in use is only slow, the request waits for it instead.
 
+// versionTimeout limits the wait for a version of a file. It ends before a player's timeout of 10 s, so that a hung
+// mirror does not keep new viewers from the other version. The cache asks again for a response that has begun.
+const versionTimeout = 9 * time.Second
+
 // originInUse returns the preferred origin of the request, even if it is ejected or full, or else the first candidate.
 func (rr *retryableRequest) originInUse(prefer string) *origin {
 	if prefer == "" || prefer == rr.origins[0].name {
@@ -31,9 +35,14 @@ func (rr *retryableRequest) isInUseSlow() bool {
 // mustAwaitInUse reports whether the request still waits for the origin in use, although it has the result best.
 func (rr *retryableRequest) mustAwaitInUse(best search.Result[httpAttempt]) bool {
 	isOtherVersion := best.Verdict == search.Outdated && !best.Value.isOutdated
-	isUnusable := isOtherVersion || best.Value.endsEarly
-	hasTime := time.Since(rr.start) < cmp.Or(rr.hardTimeout, forward.LastResortTimeout)
-	return isUnusable && hasTime && rr.isInUseSlow()
+	var limit time.Duration
+	switch {
+	case best.Value.endsEarly:
+		limit = cmp.Or(rr.hardTimeout, forward.LastResortTimeout)
+	case isOtherVersion && !forward.CanRestart(rr.ctx):
+		limit = versionTimeout
+	}
+	return time.Since(rr.start) < limit && rr.isInUseSlow()
 }
 
 // awaitInUse is the policy that waits for the origin in use. It asks that origin if no other policy has, as soon as it

@@ -208,6 +208,32 @@ func TestEndAtTheOriginInUseIsServedAtOnce(t *testing.T) {
 	}
 }
 
+func TestRecordingAtASpareReplacesTheBroadcastOfAHungOrigin(t *testing.T) {
+	const name = "/index.m3u8"
+	for _, isGenerated := range []bool{false, true} { // an old, generated playlist always has the date of the response
+		withSpare(t, func(t *testing.T, b *Balancer, dir string, used, spare *falteringOrigin) {
+			used.serve(running(name))
+			spare.serve(running(name))
+			p := &reloader{b: b, url: dir + name}
+			p.play(t, 10*time.Second)
+			used.pause(time.Minute)
+			text, _ := endedAt(name, time.Now().Add(-time.Hour))()
+			written := time.Now()
+			spare.serve(func() (string, time.Time) {
+				if isGenerated {
+					return text, time.Now()
+				}
+				return text, written
+			})
+			<-time.After(2 * time.Second)
+			p.play(t, 20*time.Second)
+			if p.hasEnded == isGenerated {
+				t.Errorf("generated: %v, ended: %v", isGenerated, p.hasEnded)
+			}
+		})
+	}
+}
+
 func TestEndedPlaylistOfASpareIsServedIfTheOriginInUseIsDown(t *testing.T) {
 	const name = "/index.m3u8"
 	withSpare(t, func(t *testing.T, b *Balancer, dir string, used, spare *falteringOrigin) {
@@ -262,4 +288,33 @@ func TestSlowSliceLosesOnlyToItsOwnVersion(t *testing.T) {
 	f(`"a"`, `"a"`)
 	f(`W/"a"`, `W/"b"`)
 	f(`W/"a"`, `W/"a"`)
+}
+
+func TestHungMirrorDoesNotKeepViewersFromAnotherVersion(t *testing.T) {
+	file := func() (string, time.Time) { return strings.Repeat("x", 5000), time.Time{} }
+	for canRestart, want := range map[bool]time.Duration{true: 2 * time.Second, false: 10 * time.Second} {
+		withSpare(t, func(t *testing.T, b *Balancer, dir string, used, spare *falteringOrigin) {
+			used.content, used.etag = file, `"a"`
+			spare.content, spare.etag = file, `"b"`
+			for range 20 {
+				fetchText(t, b, http.MethodGet, dir+"/movie.mp4", "Range", "bytes=0-999")
+			}
+			used.pause(time.Hour)
+			req := newRequest(t, http.MethodGet, dir+"/movie.mp4", nil)
+			req.Header.Set("Range", "bytes=1000-1999")
+			req.Header.Set("If-Range", `"a"`)
+			if canRestart {
+				req = req.WithContext(forward.WithRestart(req.Context()))
+			}
+			began := time.Now()
+			res, err := b.RoundTrip(req)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer res.Body.Close()
+			if got, took := res.Header.Get("Etag"), time.Since(began); got != `"b"` || took > want {
+				t.Errorf("can restart: %v: %s after %v", canRestart, got, took)
+			}
+		})
+	}
 }

@@ -215,6 +215,9 @@ func (rr *retryableRequest) timeoutAt(o *origin, poor search.Result[httpAttempt]
 		return w
 	}
 	if o == rr.inUse && rr.mustAwaitInUse(poor) {
+		if !poor.Value.endsEarly {
+			w.Soft = versionTimeout - time.Since(rr.start)
+		}
 		return w
 	}
 	_, isDue := rr.stream.IsDue(poor.Origin)

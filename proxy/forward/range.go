@@ -81,6 +81,17 @@ func WithVersion(ctx context.Context, v Version) context.Context {
 	return context.WithValue(ctx, versionKey{}, v)
 }
 
+type restartKey struct{}
+
+// WithRestart returns a context whose range requests no viewer has received a part of yet. Another version of the file
+// is then better than a wait for the requested one.
+func WithRestart(ctx context.Context) context.Context {
+	return context.WithValue(ctx, restartKey{}, true)
+}
+
+// CanRestart reports whether ctx comes from WithRestart.
+func CanRestart(ctx context.Context) bool { return ctx.Value(restartKey{}) != nil }
+
 // VersionOf returns the value of WithVersion.
 func VersionOf(ctx context.Context) (v Version, ok bool) {
 	v, ok = ctx.Value(versionKey{}).(Version)

@@ -130,11 +130,14 @@ func (r *Request) EndsEarly(res Response, inUse string) bool {
 	if last.IsEnded || now.Sub(last.Since) > last.Target+endedTTL {
 		return false
 	}
-	if !last.IsDASH {
-		return res.Manifest.position.Next < last.Next
+	age, isDated := cachecontrol.FileAge(res.Header)
+	isWrittenSince := isDated && !now.Add(-age).Before(last.Since)
+	if last.IsDASH { // a static MPD has another time base
+		return !isWrittenSince
 	}
-	age, isDated := cachecontrol.FileAge(res.Header) // a static MPD has another time base
-	return !isDated || now.Add(-age).Before(last.Since)
+	// A recording has its own numbers. An origin that generates playlists dates each with the time of its response.
+	isRecording := isWrittenSince && age > time.Second && !res.Manifest.position.CanCatchUp(last.Position)
+	return res.Manifest.position.Next < last.Next && !isRecording
 }
 
 // Observe records a manifest that another edge has fetched from the client's origin. This edge then knows its position
