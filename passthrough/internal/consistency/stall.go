@@ -136,7 +136,7 @@ func (r *Request) EndsEarly(res Response, inUse string) bool {
 		return !isWrittenSince
 	}
 	// A recording has its own numbers. An origin that generates playlists dates each with the time of its response.
-	isRecording := isWrittenSince && age > time.Second && !res.Manifest.position.CanCatchUp(last.Position)
+	isRecording := isWrittenSince && age > 0 && !res.Manifest.position.CanCatchUp(last.Position)
 	return res.Manifest.position.Next < last.Next && !isRecording
 }
 
