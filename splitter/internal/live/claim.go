@@ -20,8 +20,9 @@ const leavingRank = 1 << 62
 
 // A claim is a feed's announcement. Its zero value means none.
 type claim struct {
-	rank     uint64
-	withdraw func()
+	rank      uint64
+	withdraw  func()
+	isGivenUp bool // see GiveUp
 }
 
 // IsLeaving reports whether a holder is shutting down, and wants another edge to take the stream over.
@@ -37,22 +38,36 @@ func (f *Feed) updateClaim() {
 	case f.Directory == nil:
 	case f.state == Ended, f.state == Up && f.origin.IsPeer:
 		rank = 0
-	case f.state == Up && rank == 0:
+	case f.state == Up && (rank == 0 || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
 	}
+	isGivenUp := old.isGivenUp && f.state == Away
 	isHandedOver := f.reg.isUpgrading.Load() && f.origin.IsInput && len(f.Holders()) > 0 // see LeaveShared
 	isLeaving := f.reg.isLeaving.Load() || isHandedOver
-	if rank != 0 && isLeaving {
+	if rank != 0 && (isLeaving || isGivenUp) {
 		rank |= leavingRank
 	}
+	f.claim.isGivenUp = isGivenUp
 	if rank == old.rank {
 		return
 	}
-	if f.claim = (claim{rank: rank}); rank != 0 {
+	f.claim.rank, f.claim.withdraw = rank, nil
+	if rank != 0 {
 		f.claim.withdraw = f.Directory.Announce(f.ID(), rank)
 	}
 	if old.rank != 0 {
 		old.withdraw()
+	}
+}
+
+// GiveUp asks the other edges to take over a stream that has lost its source, as a drain does. If the feed gets the
+// stream from an origin again, its claim is a new one.
+func (f *Feed) GiveUp() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.state == Away {
+		f.claim.isGivenUp = true
+		f.updateClaim()
 	}
 }
 
