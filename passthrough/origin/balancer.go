@@ -11,7 +11,7 @@
 // and its index tells later requests where to go.
 //
 // An agent on the origin's host can report its state and load (agent_state.go), for both configured and discovered
-// origins (discover.go).
+// origins (discover.go). In a cluster, reach.go finds out whether only this edge has lost the origins.
 //
 // What is configured is in package catalog, and requests are sent by package httpclient.
 //
@@ -73,6 +73,7 @@ type Balancer struct {
 	recorder *healthRecorder
 	dialer   *dialer
 	monitor  *monitor
+	reach    *reachJudge
 	router   *httpRouter
 	uplink   *uplink.Scheduler
 
@@ -133,6 +134,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.monitor = &monitor{
 		opts: opts, table: table, recorder: b.recorder, dialer: b.dialer, logins: logins, log: log, lookup: lookup,
 	}
+	b.reach = &reachJudge{monitor: b.monitor, own: map[string]ownAnnouncement{}}
 	streams := consistency.NewTracker(consistency.Config{
 		ByHost: b.KeepsHost(), IsDown: table.isGone, HasEncoders: table.hasRTMP, Metrics: reg, Log: log,
 		Streams: b.uplink.Streams,
@@ -183,7 +185,11 @@ func (b *Balancer) Run(ctx context.Context) error {
 	defer tick.Stop()
 	watched := goroutineSet[*catalog.Entry]{}
 	watched.apply(ctx, b.table.takeChanges(), b.monitor.watch)
+	judged := goroutineSet[poolKey]{}
 	for ctx.Err() == nil {
+		if b.reach.directory != nil {
+			judged.update(ctx, b.table.judgedPools(), b.reach.run)
+		}
 		select {
 		case <-ctx.Done():
 		case <-b.changed:
@@ -196,6 +202,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 			b.table.mu.Unlock()
 		}
 	}
+	judged.update(ctx, nil, nil)
 	watched.update(ctx, nil, nil)
 	b.table.setProbing(false)
 	for _, o := range b.table.all() {

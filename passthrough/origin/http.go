@@ -339,7 +339,11 @@ func (hr *httpRouter) exchange(o *origin, out *http.Request, w httpclient.Header
 	defer o.awaitingHeader.Add(-1)
 	outcome.TraceOf(out.Context()).BeginAttempt(o.name, false)
 	began := time.Now()
+	o.noteAsked()
 	res, err := httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
+	if err == nil {
+		o.noteAnswer()
+	}
 	if o.Proxy != nil {
 		res, err = egress.Check(res, err)
 	}

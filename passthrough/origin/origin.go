@@ -69,6 +69,8 @@ type originState struct {
 	awaitingHeader atomic.Int64
 	meter          atomic.Pointer[outcome.OriginMeter] // see metrics.meterOf
 
+	askedAt, answeredAt moment.Time // see noteAsked and noteAnswer
+
 	checker     health.Probe // used only by the probe goroutine
 	probedUntil moment.Time  // until when a probe delays the new sessions of a source
 	originStats

@@ -161,11 +161,15 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 		return c, err
 	}
 	o.probedUntil.Store(began.Add(probeWaitTimeout))
+	o.noteAsked()
 	err := m.runProbe(dctx, o, rejection, health.Target{
 		URL: o.ProbeURL(), Addr: o.addr, TLS: o.TLSConfig(), Header: o.Header, Dial: dial,
 	})
 	o.probedUntil.Store(time.Now().Add(handshakePoll)) // the server must first notice the close
 	endLogin(err)
+	if err == nil || (dialed && !o.IsRTSP()) {
+		o.noteAnswer()
+	}
 	if ctx.Err() != nil || m.recorder.isOwnFault(err) {
 		return // not the origin's fault
 	}

@@ -22,6 +22,7 @@ const (
 	OriginDown    Kind = "origin_down"
 	OriginSlow    Kind = "origin_slow"
 	BucketRejects Kind = "bucket_rejects"
+	AgentLost     Kind = "agent_lost"
 
 	DiskSlow        Kind = "disk_slow"
 	StorageFailed   Kind = "storage_failed"
@@ -39,5 +40,6 @@ const (
 	Draining    Kind = "draining"
 	Degraded    Kind = "degraded"
 	EdgeLost    Kind = "edge_lost"
+	EdgeCutOff  Kind = "edge_cut_off"
 	EdgeDiffers Kind = "edge_differs"
 )

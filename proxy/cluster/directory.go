@@ -13,6 +13,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 )
 
 const (
@@ -184,7 +185,7 @@ func (u *Upstream) Epoch(edge string) uint64 {
 
 // OwnerOf implements [proxy.Directory].
 func (u *Upstream) OwnerOf(path string) string {
-	if n := u.owner("splitter", "splitter:"+path, nil); n != nil {
+	if n := u.ownerWithinReach("splitter:"+path, optional.Route{Path: path}, nil); n != nil {
 		return edgeName(n)
 	}
 	return ""

@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
+	"weir/proxy/optional"
 )
 
 const (
@@ -31,10 +32,11 @@ const (
 //
 // A request that fails or hangs starts a probe. A peer that fails the probe is excluded until it responds to the one
 // that it gets every second. Its keys move to the next edge in rendezvous order, so edges that lose the same owner
-// agree on the new one.
+// agree on the new one. The keys of an edge that is cut off from their origins move to its stand-ins.
 type Upstream struct {
 	c          *Cluster
 	next       proxy.Upstream
+	reach      optional.ReachJudge // may be nil
 	directory  *directory
 	http       *http.Transport
 	pulls      atomic.Uint64 // RTSP links opened to peers
@@ -76,6 +78,7 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{}, dials: map[*peerHangDetector]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
+	u.reach, _ = proxy.OriginsOf(next).(optional.ReachJudge)
 	u.directory = newDirectory(c)
 	c.OnChange(u.migrateLinks)
 	c.upstream = u
@@ -93,7 +96,7 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if w.Direct || w.Origin != "" {
 		return u.next.DialRTSP(ctx, w)
 	}
-	n := u.owner("splitter", "splitter:"+w.Path, w.Avoid)
+	n := u.ownerWithinReach("splitter:"+w.Path, optional.Route{Path: w.Path, IsHTTP: w.HTTP}, w.Avoid)
 	if n == nil || !n.canServe(w) {
 		return u.next.DialRTSP(ctx, w)
 	}
@@ -172,6 +175,39 @@ func (u *Upstream) owner(mode, key string, avoid []string) *Node {
 		return nil
 	}
 	return n
+}
+
+// ownerWithinReach is owner, but replaces an edge that is cut off from the origins of route with the first of its
+// stand-ins in rendezvous order.
+func (u *Upstream) ownerWithinReach(key string, route optional.Route, avoid []string) *Node {
+	mode, _, _ := strings.Cut(key, ":")
+	n := u.owner(mode, key, avoid)
+	standIns := u.standInsOf(n, route)
+	if len(standIns) == 0 {
+		return n
+	}
+	standIn := selectOwner(u.c.currentView().edges, mode, key, func(n *Node) bool {
+		return !slices.Contains(standIns, edgeName(n)) || slices.Contains(avoid, edgeName(n))
+	})
+	switch {
+	case standIn == nil:
+		return n
+	case standIn.Self:
+		return nil
+	}
+	return standIn
+}
+
+// standInsOf returns the stand-ins of a peer, or of this edge if n is nil. It ignores route.Edge.
+func (u *Upstream) standInsOf(n *Node, route optional.Route) []string {
+	if u.reach == nil {
+		return nil
+	}
+	route.Edge = u.Self()
+	if n != nil {
+		route.Edge = edgeName(n)
+	}
+	return u.reach.StandIns(route)
 }
 
 // CanOwn reports whether this edge is among those that own keys. It then sends fills only to edges that precede it in

@@ -36,13 +36,16 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	if local, ok := u.next.(search.LocalFiles); ok && local.IsLocal(req.URL.Path) {
 		return u.next.RoundTrip(req)
 	}
-	mode, _, _ := strings.Cut(key, ":")
-	n := u.owner(mode, key, nil)
+	n := u.ownerWithinReach(key, routeOf(req), nil)
 	if n == nil {
+		mode, _, _ := strings.Cut(key, ":")
 		return u.fillAsOwner(req, mode, key)
 	}
 	timeout := u.headerTimeout
-	if strings.Contains(req.URL.RawQuery, "_HLS_") {
+	switch {
+	case u.isCutOff(nil, req): // a request of its own would not be answered sooner
+		timeout = forward.LastResortTimeout
+	case strings.Contains(req.URL.RawQuery, "_HLS_"):
 		timeout = blockingReloadTimeout
 	}
 	res, err := u.roundTripPeer(n, req, timeout)
@@ -56,16 +59,49 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 		u.fills.Add(1)
 		return res, nil
 	}
-	return u.fallbackFrom(n).RoundTrip(req)
+	return u.fallBack(n, req)
 }
 
-// fallbackFrom counts a request that a peer has failed, and returns where to repeat it.
-func (u *Upstream) fallbackFrom(n *Node) http.RoundTripper {
+func routeOf(req *http.Request) optional.Route {
+	return optional.Route{Path: req.URL.Path, IsHTTP: true}
+}
+
+// isCutOff reports whether req is a fill whose origins a peer cannot reach, or this edge if n is nil.
+func (u *Upstream) isCutOff(n *Node, req *http.Request) bool {
+	return proxy.SharedKey(req.Context()) != "" && len(u.standInsOf(n, routeOf(req))) > 0
+}
+
+// fallBack counts a request that a peer has failed, and repeats it at the peer's replacement or the origin.
+func (u *Upstream) fallBack(n *Node, req *http.Request) (*http.Response, error) {
 	u.fallbacks.Add(1)
 	if u.isExcluded(n.ID, time.Now()) {
-		return u
+		return u.RoundTrip(req)
 	}
-	return u.next
+	if u.isCutOff(n, req) {
+		owner := u.ownerWithinReach(proxy.SharedKey(req.Context()), routeOf(req), nil)
+		if owner == nil || owner.ID != n.ID {
+			return u.RoundTrip(req)
+		}
+	}
+	return u.fillDirectly(req)
+}
+
+// fillDirectly sends a fill to the origin. If this edge is found to be cut off meanwhile, the fill starts over.
+func (u *Upstream) fillDirectly(req *http.Request) (*http.Response, error) {
+	if u.reach == nil || proxy.SharedKey(req.Context()) == "" || u.isCutOff(nil, req) {
+		return u.next.RoundTrip(req)
+	}
+	route := routeOf(req)
+	route.Edge = u.Self()
+	ctx, stop := u.reach.UntilCutOff(req.Context(), route)
+	res, err := u.next.RoundTrip(req.WithContext(ctx))
+	if isCutOff := stop(); !isCutOff {
+		return res, err
+	}
+	if err == nil {
+		res.Body.Close() // its context is canceled
+	}
+	return u.RoundTrip(req)
 }
 
 // AskEdge implements proxy.PeerRequester.
@@ -137,6 +173,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	trace.BeginAttempt(n.Name, true)
 	timer := time.AfterFunc(timeout, func() { cancel(errPeerTimeout) })
 	detector := &peerHangDetector{u: u, n: n, onHang: func() { cancel(errHung) }}
+	detector.isCutOff = func() bool { return u.isCutOff(n, req) }
 	detector.begin()
 	res, err := u.http.RoundTrip(out)
 	detector.end()
@@ -204,7 +241,7 @@ func (b *peerResponseBody) Read(p []byte) (int, error) {
 		return n, err
 	}
 	b.u.confirmFailure(b.n, err)
-	if b.resume(b.u.fallbackFrom(b.n)) {
+	if b.resume() {
 		return n, nil
 	}
 	return n, err
@@ -225,7 +262,7 @@ func (b *peerResponseBody) readWatched(p []byte) (int, error) {
 }
 
 // resume requests the rest of the body, if a strong ETag proves that it is the same file (RFC 9110 §13.1.5, §14.4).
-func (b *peerResponseBody) resume(from http.RoundTripper) bool {
+func (b *peerResponseBody) resume() bool {
 	span, ok := forward.BodyRange(b.res)
 	etag := b.res.Header.Get("Etag")
 	if !ok || etag == "" || strings.HasPrefix(etag, "W/") || b.res.Uncompressed {
@@ -233,7 +270,7 @@ func (b *peerResponseBody) resume(from http.RoundTripper) bool {
 	}
 	next := span.First + b.offset
 	req := b.req.WithContext(search.WithAttempts(b.req.Context(), nil)) // a body is resumed only once
-	res, err := from.RoundTrip(forward.ResumeRequest(req, next, span.Last, etag))
+	res, err := b.u.fallBack(b.n, forward.ResumeRequest(req, next, span.Last, etag))
 	if err != nil {
 		return false
 	}

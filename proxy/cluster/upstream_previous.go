@@ -44,7 +44,7 @@ func previousOwners(nodes []Node, mode, key string, isWarmingUp bool) (all []*No
 // fillAsOwner fetches an object that this edge owns from a previous owner's cache, or else from the origin.
 func (u *Upstream) fillAsOwner(req *http.Request, mode, key string) (*http.Response, error) {
 	if !acceptsCachedCopy(req) {
-		return u.next.RoundTrip(req)
+		return u.fillDirectly(req)
 	}
 	now := time.Now()
 	deadline := now.Add(u.previousTimeout)
@@ -58,7 +58,7 @@ func (u *Upstream) fillAsOwner(req *http.Request, mode, key string) (*http.Respo
 			return res, nil
 		}
 	}
-	return u.next.RoundTrip(req)
+	return u.fillDirectly(req)
 }
 
 // acceptsCachedCopy reports whether another cache's copy can satisfy a fill. It cannot for a revalidation, and is of no

@@ -41,6 +41,8 @@ type peerHangDetector struct {
 	u      *Upstream
 	n      *Node
 	onHang func() // aborts the wait
+	// isCutOff reports whether the peer waits for origins that it cannot reach. It may be nil.
+	isCutOff func() bool
 
 	mu         sync.Mutex
 	timer      *time.Timer
@@ -77,17 +79,21 @@ func (p *peerHangDetector) onSilence() {
 		return
 	}
 	alive := p.u.probe(p.n) != probeFailed
+	isCutOff := p.isCutOff != nil && p.isCutOff()
 	p.mu.Lock()
 	if !p.waiting || p.generation != wait { // data has arrived meanwhile
 		p.mu.Unlock()
 		return
 	}
-	if alive {
+	mayAnswer := alive && !isCutOff
+	if mayAnswer {
 		p.timer.Reset(probeDelay)
 	}
 	p.mu.Unlock()
 	if !alive {
 		p.u.exclude(p.n, errHung)
+	}
+	if !mayAnswer {
 		p.onHang()
 	}
 }

@@ -65,6 +65,22 @@ type Placer interface {
 	AdoptPlacement(req *http.Request, origin string) bool
 }
 
+// A ReachJudge is a balancer that knows which edges get nothing from a pool of origins, while other edges do.
+type ReachJudge interface {
+	// StandIns returns the edges that fetch in place of r.Edge, or nil unless that is cut off from the origins of r.
+	StandIns(r Route) []string
+	// UntilCutOff returns a context that is canceled when r has stand-ins. stop ends that, and reports whether it has
+	// happened. The context lasts until the caller cancels ctx.
+	UntilCutOff(ctx context.Context, r Route) (watched context.Context, stop func() (isCutOff bool))
+}
+
+// A Route leads from an edge to the origins of a path.
+type Route struct {
+	Edge   string // as in proxy.Holder
+	Path   string
+	IsHTTP bool // to its HTTP origins, and not to those of live streams
+}
+
 // PlacementHeader carries Placer.PlacementOf between edges. A response has it only if its request had, so an older
 // edge never passes it on to a viewer.
 const PlacementHeader = "Weir-Origin"

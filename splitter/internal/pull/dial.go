@@ -27,6 +27,11 @@ func (p *reconnectSupervisor) describe(ctx context.Context) (*upstreamSession, e
 		return p.dialSuccessor(ctx)
 	}
 	p.inheritFailure()
+	return p.describeWithinReach(ctx)
+}
+
+// describeAnywhere is describe for the newest process of an edge that reaches the origins.
+func (p *reconnectSupervisor) describeAnywhere(ctx context.Context) (*upstreamSession, error) {
 	conn, direct := p.adopt(ctx)
 	if conn != nil {
 		return conn, nil

@@ -295,7 +295,7 @@ func (n *Node) addAdmin(
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
-	n.alerts.Add(n.admission.Alerts)
+	n.alerts.Add(n.admission.Alerts, balancer.Alerts)
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}

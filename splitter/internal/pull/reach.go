@@ -1,0 +1,37 @@
+package pull
+
+import (
+	"context"
+
+	"weir/proxy"
+	"weir/proxy/optional"
+)
+
+// describeWithinReach is describeAnywhere, unless this edge is or becomes cut off from the feed's origins. The feed
+// then gives up its claim, and asks only other edges.
+func (p *reconnectSupervisor) describeWithinReach(ctx context.Context) (*upstreamSession, error) {
+	f := p.feed
+	judge, ok := proxy.OriginsOf(f.Upstream).(optional.ReachJudge)
+	if !ok || f.Directory == nil || p.checked != nil {
+		return p.describeAnywhere(ctx)
+	}
+	route := optional.Route{Edge: f.Directory.Self(), Path: f.Path, IsHTTP: f.IsResponse()}
+	if len(judge.StandIns(route)) == 0 {
+		ctx, cancel := context.WithCancel(ctx)
+		defer cancel()
+		watched, stop := judge.UntilCutOff(ctx, route)
+		conn, err := p.describeAnywhere(watched)
+		if isCutOff := stop(); err == nil || !isCutOff {
+			return conn, err
+		}
+	}
+	f.GiveUp()
+	if conn, _ := p.adopt(ctx); conn != nil {
+		return conn, nil
+	}
+	conn, err := p.dial(ctx, false)
+	if err != nil {
+		return nil, err
+	}
+	return conn, nil
+}
