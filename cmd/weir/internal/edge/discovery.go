@@ -10,7 +10,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough"
+	"weir/passthrough/health"
+	"weir/passthrough/origin"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/cluster"
 )
 
@@ -102,11 +105,25 @@ func (d *originDiscovery) refresh() {
 			}
 		}
 	}
+	keepDrains(found, d.snapshot())
 	d.balancer.Discover(found)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.origins = found
 	d.hasFound = d.hasFound || len(found) > 0
+}
+
+// keepDrains keeps each origin drained whose agent was draining when it stopped reporting. That report expires.
+func keepDrains(found, before []passthrough.DiscoveredOrigin) {
+	wasDraining := map[string]bool{}
+	for _, f := range before {
+		wasDraining[f.Node] = f.Draining
+	}
+	for i, f := range found {
+		if f.Report == nil && wasDraining[f.Node] {
+			found[i].Draining = true
+		}
+	}
 }
 
 // discoveredOrigins returns one entry per service of each origin that has an agent. If an agent disappears without
@@ -144,16 +161,60 @@ func (d *originDiscovery) Status() any {
 }
 
 // Ready implements proxy.Part. An edge that knows no origin yet is not ready, and one whose last origin has left still
-// serves its cache. If it has the pass-through mode, that reports both, so that /readyz?exclude=passthrough ignores the
-// origins altogether.
+// serves its cache. If it has the pass-through mode, that fails in both cases, so that /readyz?exclude=passthrough
+// ignores the origins altogether.
 func (d *originDiscovery) Ready() error {
-	if d.hasRelay || !d.balancer.IsAwaitingDiscovery() {
-		return nil
+	switch {
+	case d.hasLostAll():
+		return proxy.DegradedError("all discovered origins have left, and no origin remains; start their agents")
+	case !d.hasRelay && d.isAwaitingFirst():
+		return errors.New("no origin has been discovered")
+	}
+	return nil
+}
+
+// isAwaitingFirst reports whether the edge has nothing to serve until an agent announces its first origin. d is nil
+// without a cluster.
+func (d *originDiscovery) isAwaitingFirst() bool {
+	if d == nil || !d.balancer.IsAwaitingDiscovery() {
+		return false
 	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.hasFound {
-		return proxy.DegradedError("all discovered origins have left")
+	return !d.hasFound
+}
+
+// hasLostAll reports whether agents have announced origins, and no origin server remains.
+func (d *originDiscovery) hasLostAll() bool {
+	d.mu.Lock()
+	haveLeft := d.hasFound && len(d.origins) == 0
+	d.mu.Unlock()
+	return haveLeft && (d.balancer.IsAwaitingDiscovery() || len(d.balancer.Servers()) == 0)
+}
+
+// agentLostDelay is how long an agent's notice that it leaves may arrive after gossip has found it gone.
+const agentLostDelay = 3 * time.Second
+
+func (d *originDiscovery) alerts() []alert.Alert {
+	return lostAgentAlerts(d.cluster.Nodes(), d.balancer.Servers, time.Now())
+}
+
+// lostAgentAlerts reports the agents that have disappeared while their origins still get viewers. Gossip does not pass
+// a dead node on, so an edge that restarts does not learn of those origins. An origin that is down has its own alert.
+func lostAgentAlerts(nodes []cluster.Node, servers func() []origin.OriginStatus, now time.Time) (all []alert.Alert) {
+	servers = sync.OnceValue(servers)
+	for _, n := range nodes {
+		isLost := n.State == cluster.Left && !n.Bye && now.Sub(n.Since) >= agentLostDelay
+		isInRotation := func(o origin.OriginStatus) bool {
+			return o.Agent == n.Name && o.Word == "silent" && o.State != health.Down
+		}
+		if n.Role == cluster.Origin && isLost && slices.ContainsFunc(servers(), isInRotation) {
+			all = append(all, alert.Alert{
+				Kind: alert.AgentLost, Subject: n.Name, Since: n.Since,
+				Message: "agent " + n.Name + " has crashed or is unreachable; start it before an edge restarts and " +
+					"forgets its origin",
+			})
+		}
 	}
-	return errors.New("no origin has been discovered")
+	return all
 }

@@ -7,12 +7,15 @@ import (
 	"errors"
 	"net/netip"
 	"testing"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
 	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
+	"weir/proxy/alert"
 	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
 )
@@ -71,5 +74,58 @@ func TestEdgeStaysReadyWhenItsLastOriginLeaves(t *testing.T) {
 		if _, isDegraded := errors.AsType[proxy.DegradedError](err); err == nil || isDegraded != hasFound {
 			t.Errorf("with an earlier origin %v: %#v", hasFound, err)
 		}
+	}
+}
+
+func TestOnlyStartingEdgeWaitsForOrigins(t *testing.T) {
+	b := passthrough.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
+	b.ExpectDiscovery()
+	d := &originDiscovery{balancer: b, hasRelay: true}
+	if !d.isAwaitingFirst() || d.Ready() != nil {
+		t.Errorf("at the start: waits %v, %v; want it to wait without an alert", d.isAwaitingFirst(), d.Ready())
+	}
+	d.hasFound, d.origins = true, []passthrough.DiscoveredOrigin{{Node: "o", URL: "http://10.0.0.1:80", Weight: 1}}
+	b.Discover(d.origins)
+	proxytest.Must(t, d.Ready())
+	d.origins = nil
+	b.Discover(nil)
+	proxytest.WantDegraded(t, "after the last agent", d.Ready(), "no origin remains")
+	if d.isAwaitingFirst() {
+		t.Error("the edge waits again after the last agent has left")
+	}
+}
+
+func TestOnlyLostAgentsOfOriginsInRotationHaveAlerts(t *testing.T) {
+	now := time.Now()
+	f := func(name string, n cluster.Node, state, word string, want int) {
+		t.Helper()
+		n.Name, n.Role = "o", cluster.Origin
+		servers := func() []origin.OriginStatus {
+			service := origin.OriginStatus{Agent: "o", State: state, Word: word}
+			return []origin.OriginStatus{service, service, {Agent: "other", State: "up", Word: "silent"}}
+		}
+		all := lostAgentAlerts([]cluster.Node{n}, servers, now)
+		if len(all) != want || (want > 0 && all[0].Kind != alert.AgentLost) {
+			t.Errorf("%s: %+v, want %d alerts", name, all, want)
+		}
+	}
+	lost := cluster.Node{State: cluster.Left, Since: now.Add(-time.Minute)}
+	f("watched", lost, "up", "silent", 1)
+	f("never used", lost, "idle", "silent", 1)
+	f("a lost machine", lost, "down", "silent", 0)
+	f("drained", lost, "up", "draining", 0)
+	f("a clean stop", cluster.Node{State: cluster.Left, Bye: true}, "up", "silent", 0)
+	f("a notice may still arrive", cluster.Node{State: cluster.Left, Since: now}, "up", "silent", 0)
+	f("alive", cluster.Node{State: cluster.Alive}, "up", "ready", 0)
+}
+
+func TestDrainOutlastsTheReportsOfADeadAgent(t *testing.T) {
+	before := []passthrough.DiscoveredOrigin{{Node: "dead", Draining: true}, {Node: "resumed", Draining: true}}
+	found := []passthrough.DiscoveredOrigin{
+		{Node: "dead"}, {Node: "resumed", Report: &passthrough.Report{}}, {Node: "new"},
+	}
+	keepDrains(found, before)
+	if !found[0].Draining || found[1].Draining || found[2].Draining {
+		t.Errorf("found %+v, want only the first to drain", found)
 	}
 }

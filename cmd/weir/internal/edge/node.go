@@ -199,6 +199,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 	n.discovery.hasRelay = slices.Contains(c.modeChain(), "passthrough")
 	n.Parts = append(n.Parts, admin.NamedPart{Name: "discovery", Part: n.discovery})
 	n.discovery.inherit(n.handed.Found)
+	n.alerts.Add(n.discovery.alerts)
 	return balancer, library, nil
 }
 
@@ -212,7 +213,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 	}
 	cfg := front.Config{
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
-		Waits: func() bool { return balancer.IsAwaitingDiscovery() || n.admission.IsDraining() }, Log: n.log,
+		Waits: func() bool { return n.discovery.isAwaitingFirst() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
 		Priority: n.admission,
 		Ready:    func() error { return n.Admin.Ready() }, // the admin API is built later
