@@ -42,4 +42,7 @@ const (
 	EdgeLost    Kind = "edge_lost"
 	EdgeCutOff  Kind = "edge_cut_off"
 	EdgeDiffers Kind = "edge_differs"
+
+	GossipBlocked Kind = "gossip_blocked"
+	NameConflict  Kind = "name_conflict"
 )

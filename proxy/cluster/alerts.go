@@ -24,14 +24,20 @@ const upgradeOverlap = time.Second
 // must be held.
 func (c *Cluster) logCrash(m *member, waited, delay time.Duration) {
 	isCrashed := m.left && !m.graceful && waited >= delay
-	if isCrashed && !m.isCrashLogged {
+	// The new process of an upgrade may hear that the old one has left, but never gets its notice.
+	isPredecessor := m.ID == c.self.ID && m.gossip == c.transport.advertise
+	if isCrashed && !isPredecessor && !m.isCrashLogged {
 		m.isCrashLogged = true
 		c.log.Warn("node has crashed or is unreachable", zap.String("node", m.Name), zap.Stringer("address", m.gossip))
 	}
 }
 
-// Alerts reports the edges that have disappeared without leaving the cluster.
-func (c *Cluster) Alerts() []alert.Alert { return crashAlerts(c.Nodes(), time.Now()) }
+// Alerts reports the edges that have disappeared without leaving the cluster, other nodes that share a name, and a
+// network that drops gossip over UDP.
+func (c *Cluster) Alerts() []alert.Alert {
+	now := time.Now()
+	return slices.Concat(crashAlerts(c.Nodes(), now), c.nameAlerts(now), c.udpFailures.alerts(now))
+}
 
 func crashAlerts(nodes []Node, now time.Time) (all []alert.Alert) {
 	for _, n := range nodes {

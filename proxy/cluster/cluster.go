@@ -70,6 +70,8 @@ type Cluster struct {
 	lacksKeys  bool                     // edges are meant to share, but cannot authenticate
 	listeners  map[string]*peerListener // by ALPN name; not modified after Run starts
 
+	udpFailures udpFailures
+
 	mu          sync.Mutex // guards the fields below, except where their types say otherwise
 	members     memberTable
 	table       *gossipRecordTable

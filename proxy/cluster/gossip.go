@@ -107,6 +107,7 @@ func (c *Cluster) receive(b []byte, relay bool) {
 	case r.id == c.self.ID:
 		reason = c.receiveOwn(r, now)
 	default:
+		c.updateSameNameState(r)
 		e, reason = c.table.accept(r, now)
 	}
 	if reason != accepted {

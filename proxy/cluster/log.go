@@ -22,10 +22,11 @@ type memberlistLogger struct {
 	limit      *rate.Limiter
 	skipped    atomic.Int64
 	keyWarning rate.Sometimes // limits the warning about mismatched keys
+	udp        *udpFailures
 }
 
-func newMemberlistLogger(l *zap.Logger) *log.Logger {
-	return log.New(&memberlistLogger{log: l, limit: rate.NewLimiter(5, 20),
+func newMemberlistLogger(l *zap.Logger, udp *udpFailures) *log.Logger {
+	return log.New(&memberlistLogger{log: l, limit: rate.NewLimiter(5, 20), udp: udp,
 		keyWarning: rate.Sometimes{Interval: time.Minute}}, "", 0)
 }
 
@@ -44,6 +45,12 @@ func (m *memberlistLogger) Write(b []byte) (int, error) {
 			m.log.Warn("a node uses different keys; give all nodes the same -cluster.key-file",
 				zap.String("said", text))
 		})
+	}
+	if instance, ok := parseUDPFailure(text); ok { // logged for every probe
+		level = zap.DebugLevel
+		if m.udp.record(instance, time.Now()) {
+			m.log.Warn(udpBlockedMessage(instance))
+		}
 	}
 	if strings.Contains(text, net.ErrClosed.Error()) { // its timers may still fire after the node has left
 		level = zap.DebugLevel

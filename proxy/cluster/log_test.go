@@ -13,7 +13,7 @@ import (
 
 func TestMemberlistLogger(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
-	l := newMemberlistLogger(zap.New(core))
+	l := newMemberlistLogger(zap.New(core), new(udpFailures))
 	f := func(line string, level zapcore.Level, want string) {
 		t.Helper()
 		l.Printf("%s", line)
@@ -42,7 +42,7 @@ func TestMemberlistLogger(t *testing.T) {
 func TestKeyMismatchIsLoggedOncePerMinute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		l := newMemberlistLogger(zap.New(core))
+		l := newMemberlistLogger(zap.New(core), new(udpFailures))
 		for range 70 {
 			l.Print("[ERR] memberlist: Decrypt packet failed: No installed keys could decrypt the message " +
 				"from=10.0.0.2:7946")

@@ -35,7 +35,7 @@ type member struct {
 	synced         bool // contacted by syncWithNext
 	contact        *contact
 
-	// Used only for a member that has this node's name:
+	// Used only for a member whose name another member or this node has, too:
 	pingsAnswered  int                // consecutive
 	state          nodeLifecycleState // its announced state
 	conflictLogged bool

@@ -3,17 +3,20 @@ package cluster
 import (
 	"context"
 	"encoding/binary"
+	"fmt"
 	"net"
 	"net/netip"
+	"slices"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/alert"
 
 	"github.com/hashicorp/memberlist"
 )
 
 // A member with this node's name is either a previous instance of this node, or another node that is misconfigured.
-// Only the second case is reported as a name conflict.
+// Only the second case is reported as a name conflict. The same holds for two members with one name.
 
 const (
 	// conflictPings is how many consecutive pings a member with this node's name must answer before it counts as a name
@@ -58,7 +61,7 @@ func (c *Cluster) conflictLoop(ctx context.Context, list *memberlist.Memberlist)
 func (c *Cluster) pingSameName(list *memberlist.Memberlist) {
 	c.mu.Lock()
 	instance, at := "", c.transport.advertise
-	for _, m := range c.sameNameMembers() {
+	for _, m := range slices.Concat(c.sameNameMembers(), slices.Concat(c.namesakes()...)) {
 		if m.pingsAnswered < conflictPings {
 			instance, at = m.instanceName(), m.gossip
 		}
@@ -92,9 +95,54 @@ func (c *Cluster) conflictingMembers(now time.Time) (all []*member) {
 		all = append(all, m)
 	}
 	for _, m := range c.sameNameMembers() {
-		persists := m.pingsAnswered >= conflictPings || now.Sub(m.since) >= conflictDelay
-		if persists && m.state <= stateAlive && c.broadcaster.state == stateAlive { // neither is shutting down
+		if m.persists(m.since, now) && m.state <= stateAlive && c.broadcaster.state == stateAlive { // neither is shutting down
 			all = append(all, m)
+		}
+	}
+	return all
+}
+
+// persists reports whether m, whose name has been in use twice since the given time, is more than a dead process.
+func (m *member) persists(since, now time.Time) bool {
+	return m.pingsAnswered >= conflictPings || now.Sub(since) >= conflictDelay
+}
+
+// namesakes returns the groups of live members that share a name other than this node's. c.mu must be held.
+func (c *Cluster) namesakes() (groups [][]*member) {
+	byID := map[ID][]*member{}
+	for _, m := range c.members.all {
+		if !m.left && m.ID != c.self.ID && m.state <= stateAlive {
+			byID[m.ID] = append(byID[m.ID], m)
+		}
+	}
+	for _, group := range byID {
+		if len(group) > 1 {
+			groups = append(groups, group)
+		}
+	}
+	return groups
+}
+
+// nameAlerts reports each name that several other nodes have. Agents list no alerts, so an edge reports their conflict.
+func (c *Cluster) nameAlerts(now time.Time) (all []alert.Alert) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, group := range c.namesakes() {
+		newest := slices.MaxFunc(group, func(a, b *member) int { return a.since.Compare(b.since) })
+		var addrs []netip.AddrPort
+		for _, m := range group {
+			if m.persists(newest.since, now) {
+				addrs = append(addrs, m.gossip)
+			}
+		}
+		slices.SortFunc(addrs, netip.AddrPort.Compare)
+		addrs = slices.Compact(addrs)
+		if len(addrs) > 1 {
+			all = append(all, alert.Alert{
+				Kind: alert.NameConflict, Subject: newest.Name, Since: newest.since, NeedsLog: true,
+				Message: fmt.Sprintf("the nodes at %v and %v are both named %s, so only one is used; give each a "+
+					"unique -cluster.name", addrs[0], addrs[1], newest.Name),
+			})
 		}
 	}
 	return all

@@ -80,7 +80,7 @@ func (c *Cluster) config() *memberlist.Config {
 		eventDelegate{c}
 	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion,
 		delegateVersion, delegateVersion
-	m.Logger = newMemberlistLogger(c.log)
+	m.Logger = newMemberlistLogger(c.log, &c.udpFailures)
 	m.EnableCompression = false // messages of about 100 bytes hardly compress
 	m.UDPBufferSize = maxPacket
 	m.TCPTimeout = 5 * time.Second
