@@ -63,6 +63,9 @@ func (b *listCommand) fetchCluster(ctx context.Context) (any, *cli.TextTable, er
 		}
 	}
 	t.Footer = cli.Plural(members["edge"], "edge") + ", " + cli.Plural(members["origin"], "origin")
+	if len(l.Origins) > 0 {
+		t.Footer += "\nan origin's percentage is the use of its busiest resource: CPU, -capacity or -bandwidth"
+	}
 	if !l.Enabled {
 		t.Footer = "this edge is in no cluster; form one with -cluster.listen, -cluster.join and -cluster.key-file"
 	}
@@ -92,12 +95,15 @@ func (l *nodeList) row(n api.ClusterNode) []string {
 // nodeState returns a node's state in gossip or, for a live agent, what keeps viewers from its origin.
 func nodeState(n api.ClusterNode, services []origin.OriginStatus) string {
 	isDraining := func(o origin.OriginStatus) bool { return o.Word == "draining" }
+	isNotDraining := func(o origin.OriginStatus) bool { return !isDraining(o) }
 	isDown := func(o origin.OriginStatus) bool { return o.Word == "unwell" || o.State == "down" }
 	switch {
 	case n.Lost:
 		return "lost"
 	case n.State != "alive":
 		return n.State
+	case slices.ContainsFunc(services, isDraining) && slices.ContainsFunc(services, isNotDraining):
+		return "partly draining"
 	case slices.ContainsFunc(services, isDraining):
 		return "draining"
 	case slices.ContainsFunc(services, isDown):

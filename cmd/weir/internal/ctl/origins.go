@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -21,8 +22,8 @@ func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	fs := flag.NewFlagSet("weir origins", flag.ContinueOnError)
 	b := newListCommand(fs, in)
 	drain := fs.String("drain", "", "stop sending new viewers to the origin with this `name`, and move its live "+
-		"streams to other origins where possible")
-	resume := fs.String("resume", "", "put the origin with this `name` back into rotation")
+		"streams to other origins where possible. A URL works too, and a node's name covers all its services")
+	resume := fs.String("resume", "", "put the origin or node with this `name` back into rotation")
 	everywhere := fs.Bool("everywhere", false, "apply -drain or -resume at every edge of the cluster, and keep it "+
 		"across restarts")
 	if err := b.parse(fs, "Lists the origins and sources of a running edge with their health. To drain one before "+
@@ -37,18 +38,56 @@ func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	case name == "":
 		return b.show(ctx, b.fetchOrigins)
 	}
-	method, done := http.MethodPut, name+" is draining"
-	if *resume != "" {
-		method, done = http.MethodDelete, name+" is back in rotation"
+	var status origin.Status
+	if err := b.do(ctx, adminRequest{method: http.MethodGet, path: "origins/list"}, &status); err != nil {
+		return err
 	}
+	change := b.drainHere
 	if *everywhere {
-		return b.drainEverywhere(ctx, name, *resume == "", done)
+		change = b.drainEverywhere
+	}
+	done := " is draining"
+	if *resume != "" {
+		done = " is back in rotation"
+	}
+	var errs []error
+	for _, name := range originNames(status.Origins, name) {
+		errs = append(errs, change(ctx, name, *resume == "", name+done))
+	}
+	return errors.Join(errs...)
+}
+
+// originNames returns the names of the origins that target stands for: an origin's name, its URL, or the name of its
+// agent. Edges of all releases understand the result.
+func originNames(origins []origin.OriginStatus, target string) (names []string) {
+	for _, o := range origins {
+		if o.Name == target {
+			return []string{target}
+		}
+		if o.Agent == target && !slices.Contains(names, o.Name) {
+			names = append(names, o.Name)
+		}
+	}
+	if len(names) > 0 {
+		return names
+	}
+	if _, name, isURL := strings.Cut(target, "://"); isURL {
+		return []string{strings.TrimSuffix(name, "/")}
+	}
+	return []string{target} // a host name, or an origin that has gone since its drain
+}
+
+// drainHere starts or ends a drain at one edge, and prints done.
+func (b *listCommand) drainHere(ctx context.Context, name string, on bool, done string) error {
+	method := http.MethodDelete
+	if on {
+		method = http.MethodPut
 	}
 	var result struct{ Note string }
 	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, &result); err != nil {
 		return err
 	}
-	fmt.Fprintln(in.Stdout, strings.TrimSpace(done+" "+result.Note))
+	fmt.Fprintln(b.in.Stdout, strings.TrimSpace(done+" "+result.Note))
 	return nil
 }
 

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough/origin"
 	"weir/proxy/proxytest"
@@ -35,5 +36,29 @@ func TestDrainedOriginDoesNotCountAsUp(t *testing.T) {
 	proxytest.Must(t, OriginsCommand(t.Context(), in))
 	if want := "3 origins, 2 up"; !strings.Contains(out.String(), want) {
 		t.Errorf("want %q in\n%s", want, &out)
+	}
+}
+
+func TestDrainTakesNodesAndURLs(t *testing.T) {
+	origins := []origin.OriginStatus{
+		{Name: "a:554", Agent: "node-a"}, {Name: "a:80", Agent: "node-a"}, {Name: "b:554", Agent: "node-b"},
+		{Name: "file:///srv"},
+	}
+	for target, want := range map[string]string{
+		"node-a": "a:554 a:80", "a:554": "a:554", "rtsp://a:554": "a:554", "http://gone:80/": "gone:80",
+		"file:///srv": "file:///srv", "unknown": "unknown",
+	} {
+		if got := strings.Join(originNames(origins, target), " "); got != want {
+			t.Errorf("%s stands for %q, want %q", target, got, want)
+		}
+	}
+}
+
+func TestPartialDrainIsShownAsSuch(t *testing.T) {
+	for word, want := range map[string]string{"ready": "partly draining", "draining": "draining"} {
+		services := []origin.OriginStatus{{Word: "draining"}, {Word: word}}
+		if got := nodeState(api.ClusterNode{State: "alive"}, services); got != want {
+			t.Errorf("with a second service that is %s: %q, want %q", word, got, want)
+		}
 	}
 }
