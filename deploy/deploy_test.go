@@ -13,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -59,7 +60,7 @@ func startEdges(t *testing.T, file, notice string, more ...string) *balancedEdge
 	for i, shipped := range []string{"10.0.0.11", "10.0.0.12"} {
 		e := startEdge(t, origin.URL()+","+origin.HTTPURL(), notice, file, "-origin", echo.URL+"#path=/echo/")
 		s.edges[i], notice = e, "0s"
-		more = append(more, shipped+":8554", e.rtsp, shipped+":8080", e.http)
+		more = append(more, e.replacements(shipped)...)
 	}
 	text := strings.NewReplacer(more...).Replace(string(b))
 	if err := os.WriteFile(s.config, []byte(text), 0o600); err != nil {
@@ -222,23 +223,13 @@ func (s *balancedEdges) checkWebSocket(t *testing.T) {
 // HAProxy's active health checks keep new viewers from a draining edge while it still accepts connections.
 func TestHAProxy(t *testing.T) {
 	t.Parallel()
-	proxytest.Need(t, "haproxy", "haproxy")
-	s := startEdges(t, "haproxy/haproxy.cfg", "1h", "timeout connect 1s", "timeout connect 1m") // for a busy machine
-	replace(t, s.config, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http)
-	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", s.config))
-	t.Cleanup(s.balancer.Kill) // HAProxy ignores SIGINT when a shell runs the tests in the background
-	s.waitForBalancer(t)
+	s := startHAProxy(t, "1h")
 	s.checkHTTP(t)
 	a := s.connectViewers(t)
 	s.checkClientAddresses(t)
 	s.checkViewerAffinity(t)
 	s.edges[0].Signal(syscall.SIGTERM)
-	// This takes two failed checks, one second apart.
-	for _, listener := range []string{"rtsp", "http"} {
-		proxytest.WaitFor(t, listener+"/edge1 down", func() bool {
-			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge1 is DOWN")
-		})
-	}
+	s.waitForLog(t, "edge1 is stopping")
 	if isRefusing(s.edges[0].rtsp) {
 		t.Error("the edge stopped accepting before the end of its drain notice")
 	}
@@ -256,10 +247,8 @@ func (s *balancedEdges) checkWithoutOrigins(t *testing.T) {
 		_, name, _ := strings.Cut(origin, "://")
 		proxytest.Must(t, exec.Command(binary, "origins", "-admin", s.edges[1].admin, "-drain", name).Run())
 	}
+	s.waitForLog(t, "edge2 is stopping")
 	for listener, addr := range map[string]string{"rtsp": s.rtsp, "http": s.http} {
-		proxytest.WaitFor(t, listener+"/edge2 down", func() bool {
-			return strings.Contains(s.balancer.Output(), "Server "+listener+"/edge2 is DOWN")
-		})
 		res, err := http.Get("http://" + addr + "/.well-known/weir/readyz?exclude=passthrough")
 		proxytest.Must(t, err)
 		res.Body.Close()
@@ -346,14 +335,15 @@ func TestProductionGuideBehindHAProxy(t *testing.T) {
 	e.Process = proxytest.Start(t, exec.Command(binary, "-config", proxytest.File(t, "weir.yaml", []byte(settings)),
 		"-rtsp", e.rtsp, "-http", e.http, "-admin", e.admin, "-admission.shed-cpu", "0"))
 	t.Cleanup(e.Kill) // its drain delay is long
-	proxytest.WaitFor(t, "edge listens", func() bool { return !isRefusing(e.http) })
+	e.waitUntilReady(t)
 
 	shipped, err := os.ReadFile("haproxy/haproxy.cfg")
 	proxytest.Must(t, err)
 	s := &balancedEdges{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t)}
-	dead := proxytest.ClosedAddr(t)
-	config := strings.NewReplacer("10.0.0.11:8554", e.rtsp, "10.0.0.11:8080", e.http, "10.0.0.12:8554", dead,
-		"10.0.0.12:8080", dead, "bind :8554", "bind "+s.rtsp, "bind :8080", "bind "+s.http).Replace(string(shipped))
+	closed := proxytest.ClosedAddr(t)
+	dead := &edge{rtsp: closed, http: closed, admin: closed}
+	config := strings.NewReplacer(slices.Concat(e.replacements("10.0.0.11"), dead.replacements("10.0.0.12"),
+		[]string{"bind :8554", "bind " + s.rtsp, "bind :8080", "bind " + s.http})...).Replace(string(shipped))
 	s.balancer = proxytest.Start(t, exec.Command("haproxy", "-db", "-f", proxytest.File(t, "cfg", []byte(config))))
 	t.Cleanup(s.balancer.Kill)
 	proxytest.WaitFor(t, "all checks have run", func() bool {
@@ -363,7 +353,7 @@ func TestProductionGuideBehindHAProxy(t *testing.T) {
 	viewers := &viewerGroup{url: "rtsp://" + s.rtsp + "/live/clock"}
 	viewers.join(t)
 	viewers.waitForPackets(t)
-	if out := s.balancer.Output(); strings.Contains(out, "/edge1 is DOWN") {
+	if out := s.balancer.Output(); strings.Contains(out, "/edge1 is ") {
 		t.Errorf("the edge fails a check:\n%s", out)
 	}
 }

@@ -76,6 +76,12 @@ func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge 
 	flags := append(namedFlags(t, file), "-origin", origin, "-rtsp", e.rtsp, "-http", e.http, "-admin", e.admin,
 		"-drain.notice", notice, "-drain.timeout", "1h", "-admission.window", "1h")
 	e.Process = proxytest.Start(t, exec.Command(binary, append(flags, more...)...))
+	e.waitUntilReady(t)
+	return e
+}
+
+func (e *edge) waitUntilReady(t *testing.T) {
+	t.Helper()
 	proxytest.WaitFor(t, "edge ready", func() bool {
 		res, err := http.Get("http://" + e.admin + "/readyz")
 		if err == nil {
@@ -83,7 +89,16 @@ func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge 
 		}
 		return err == nil && res.StatusCode == http.StatusOK
 	})
-	return e
+}
+
+// replacements returns the old/new pairs that put e in place of the edge at a shipped IP address.
+func (e *edge) replacements(shipped string) []string {
+	host, port, _ := net.SplitHostPort(e.admin)
+	check := " check addr " + host + " port " + port
+	return []string{
+		shipped + ":8554 check port 9090", e.rtsp + check, shipped + ":8080 check port 9090", e.http + check,
+		shipped + ":8554", e.rtsp, shipped + ":8080", e.http,
+	}
 }
 
 // namedFlags extracts the edge flags from the comment in a load balancer's configuration file, with 127.0.0.1 as the

@@ -165,6 +165,8 @@ spec:
             httpGet: {path: /livez, port: admin}
             periodSeconds: 10
             timeoutSeconds: 10
+            # A frozen process ignores SIGTERM, and its viewers would hang for the pod's whole grace period.
+            terminationGracePeriodSeconds: 5
           readinessProbe:
             httpGet:
               path: /readyz{{ with .Values.readiness.exclude }}?exclude={{ join "&exclude=" . }}{{ end }}
