@@ -240,3 +240,8 @@ bench-uplink: ## measure an edge behind an emulated narrow or distant link, thre
 bench-live: programs ## compare CPU, memory and delay of live streams with nginx-rtmp, in ten minutes; ROWS='hls|srt', OLD=commit
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkLive$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench \
 		-args $(if $(OLD),-old $(OLD))
+
+.PHONY: bench-fleet
+bench-fleet: ## measure stalls when one of three edges behind HAProxy fails; needs root, and four minutes; EVENTS=origins,kill,freeze,unplug, RUNS=3, WEIR=/path[,/path,/path]
+	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkFleetOutage$$' -benchtime 1x -timeout 60m ./cmd/weir/e2e/bench \
+		-args $(if $(WEIR),-weir $(WEIR)) $(if $(EVENTS),-events $(EVENTS)) $(if $(RUNS),-runs $(RUNS))
