@@ -14,6 +14,9 @@ import (
 // pull from this one instead of the origin. The rank of a claim is its start time in Unix milliseconds. The oldest
 // pull of a stream thus outranks its duplicates, and stays where it is when the path gets a new owner. A claim lasts
 // through reconnects.
+//
+// An edge that stands in for one that does not respond takes a rank just below that edge's. If that edge returns, it is
+// the one with the duplicate, whatever its release, and the stream stays where it is.
 
 // leavingRank is added to the rank of a claim whose edge is shutting down.
 const leavingRank = 1 << 62
@@ -40,6 +43,9 @@ func (f *Feed) updateClaim() {
 		rank = 0
 	case f.state == Up && (rank == 0 || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
+		if failed := f.FailedRank(); failed > 1 && !f.origin.IsInput { // for inputs, see Outrank
+			rank = min(rank, failed-1)
+		}
 	}
 	isGivenUp := old.isGivenUp && f.state == Away
 	isHandedOver := f.reg.isUpgrading.Load() && f.origin.IsInput && len(f.Holders()) > 0 // see LeaveShared
@@ -48,6 +54,12 @@ func (f *Feed) updateClaim() {
 		rank |= leavingRank
 	}
 	f.claim.isGivenUp = isGivenUp
+	f.setRank(rank)
+}
+
+// setRank replaces the feed's announcement. f.mu must be held.
+func (f *Feed) setRank(rank uint64) {
+	old := f.claim
 	if rank == old.rank {
 		return
 	}
@@ -57,6 +69,28 @@ func (f *Feed) updateClaim() {
 	}
 	if old.rank != 0 {
 		old.withdraw()
+	}
+}
+
+// FailedRank returns the rank of the best claim among the other edges if its edge does not respond, or else 0.
+func (f *Feed) FailedRank() uint64 {
+	if f.Membership == nil || f.IsLeaving() { // after an upgrade, AllHolders blocks
+		return 0
+	}
+	all := f.Membership.AllHolders(f.ID())
+	if len(all) == 0 || slices.Contains(f.Holders(), all[0]) {
+		return 0
+	}
+	return all[0].Rank
+}
+
+// Outrank makes the feed's claim precede one with the given FailedRank. Every edge claims a feed that reads inputs, so
+// one has stood in for another only once it has packaged the stream.
+func (f *Feed) Outrank(failed uint64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if failed > 1 && failed <= f.claim.rank && f.claim.rank&leavingRank == 0 {
+		f.setRank(failed - 1)
 	}
 }
 
