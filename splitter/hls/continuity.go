@@ -81,6 +81,10 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	all := m.startup[first:]
 	firstCut, edge := m.gridCuts(all)
 	switch open := totalDuration(all[edge:]); {
+	case m.opt.HasPlayers && m.earliestCut(all) > 0:
+		if edge == 0 {
+			edge = m.earliestCut(all)
+		}
 	case m.canStart(totalDuration(all[firstCut:edge]), open) && !m.opt.IsRecorded: // a recording omits no frame
 		all, edge = all[firstCut:], edge-firstCut
 	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
@@ -91,6 +95,48 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 		edge = len(all) - 1
 	}
 	m.startWith(all, edge)
+}
+
+// earliestCut returns the index of the first keyframe at which a segment that starts with fs[0] can end, or 0. The
+// muxers of a ladder must make the same cuts, so they keep to the grid. A GOP that an outage has cut short is no basis
+// for the target durations.
+func (m *Muxer) earliestCut(fs []*mp4.Fragment) int {
+	if m.ladder != nil {
+		_, last := m.gridCuts(fs)
+		return last
+	}
+	hasTargets := m.continuity.Part > 0
+	for i, f := range fs {
+		if i == 0 || !f.Key {
+			continue
+		}
+		if f.Away && hasTargets {
+			return i
+		}
+		if !f.Away && totalDuration(fs[:i]) >= minGridDuration {
+			return i
+		}
+	}
+	return 0
+}
+
+// isReadyForNewPlayers reports whether a playlist is as long as a first one without Options.HasPlayers.
+func (m *Muxer) isReadyForNewPlayers(s *playlistSnapshot) bool {
+	if !m.opt.HasPlayers || s.ended || s.isPaused {
+		return true
+	}
+	var complete time.Duration
+	for i := range len(s.segments) - 1 {
+		complete += s.segments[i].duration
+	}
+	return m.canStart(complete, s.open().duration) || s.segments[0].number+int64(s.listed) < s.open().number
+}
+
+// OpenSegment returns when the first frame of the open segment has arrived, and from when a keyframe ends that segment.
+// The same goes for the later segments, at intervals of two seconds. Both times are zero without a playlist.
+func (m *Muxer) OpenSegment() (start, due time.Time) {
+	s := m.current.Load()
+	return s.openedAt, s.dueAt
 }
 
 // startWith builds the first segments. The open one starts at all[edge].

@@ -52,8 +52,11 @@ type Options struct {
 	// Terms is the PlaylistContinuity of the previous muxer for the same players, if there was one.
 	Terms PlaylistContinuity
 	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
-	// whose first viewer would otherwise always wait for a keyframe, or for players that have already stalled.
+	// whose first viewer would otherwise always wait for a keyframe.
 	ShortStart bool
+	// HasPlayers says that players of another muxer wait for this one. The media playlists then start with the first
+	// keyframe, and appear with the first complete segment. Only Index, which new players ask first, waits for more.
+	HasPlayers bool
 	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
 	IsRecorded bool
 	// Warn, if not nil, gets a message when a playlist leaves out a track.
@@ -87,6 +90,7 @@ type Muxer struct {
 	partDuration time.Duration     // of the open part
 	lastKey      time.Duration     // start of the last keyframe
 	lastCell     int64             // grid cell of the last keyframe; see cellOf
+	cellEnd      time.Duration     // of that cell
 	frameCount   int               // frames in the open segment
 	keyCount     int               // keyframes among them
 	clock        *wallclock.Mapper // shared in a ladder

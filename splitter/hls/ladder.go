@@ -176,6 +176,9 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if _, err := all[0].wait(ctx, startTimeout, all[0].isReadyForNewPlayers); err != nil {
+		return nil, err
+	}
 	if !l.IsAligned() {
 		name = strings.Replace(name, LowLatencyPlaylist, StandardPlaylist, 1)
 	}

@@ -34,6 +34,8 @@ type playlistSnapshot struct {
 	next       chan struct{} // closed when a newer state is published
 	isPaused   bool          // see Pause
 	hidesOpen  bool          // see forFirstLoad
+
+	openedAt, dueAt time.Time // see OpenSegment
 }
 
 func (s *playlistSnapshot) open() *segment         { return &s.segments[len(s.segments)-1] }
@@ -64,6 +66,10 @@ func (m *Muxer) publish() {
 	}
 	if old.segments == nil || old.open().number != s.open().number {
 		s.plain = &playlistCache{}
+	}
+	if !m.isSealed && !m.isResuming && !m.isPaused && !s.open().isGap {
+		zero := m.clock.Estimate()
+		s.openedAt, s.dueAt = zero.Add(s.open().start), zero.Add(m.cellEnd)
 	}
 	m.current.Store(s)
 	close(old.next)

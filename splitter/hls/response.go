@@ -35,9 +35,9 @@ var (
 )
 
 // Index returns the multivariant playlist, which points to the media playlist called name. It waits until the muxer has
-// a first segment.
+// enough media for a new player.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
-	if _, err := m.waitReady(ctx); err != nil {
+	if _, err := m.wait(ctx, startTimeout, m.isReadyForNewPlayers); err != nil {
 		return nil, err
 	}
 	text, err := multivariant([]*Muxer{m}, name)

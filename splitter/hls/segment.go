@@ -59,8 +59,9 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 	hole := f.Begins - m.open().start - m.elapsed()
 	startsCell := false
 	if f.Key {
-		cell, _ := m.cellOf(f)
+		cell, phase := m.cellOf(f)
 		startsCell, m.lastCell = cell != m.lastCell, cell
+		m.cellEnd = f.Begins - phase + cellDuration
 	}
 	switch hasHole := hole >= timeResolution; {
 	case m.isPaused:

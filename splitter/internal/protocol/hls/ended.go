@@ -70,7 +70,7 @@ func (o *feedOutput) pause() localProvider {
 		return nil
 	}
 	local, ok := (*m).(localProvider)
-	if !ok || local.isSealed() {
+	if !ok || local.isSealed() || o.awaitsMedia {
 		return nil
 	}
 	local.pause()

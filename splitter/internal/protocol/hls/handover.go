@@ -68,18 +68,13 @@ type handoverState struct {
 	// cutoff is the arrival time of the last frame that an earlier packager may have published. A packager that cannot
 	// continue its window starts after that, and not with the feed's history.
 	cutoff time.Time
+	// seen is the highest PlaylistContinuity.Number that players have had here or at a peer.
+	seen int64
 }
 
 func (s *handoverState) advanceCutoff(to time.Time) {
 	if to.After(s.cutoff) {
 		s.cutoff = to
-	}
-}
-
-// cutOffBackend keeps the successors of the backend from repeating its media. o.mu must be held.
-func (o *feedOutput) cutOffBackend() {
-	if m := o.current.Load(); m != nil && (*m).continuity().Part > 0 {
-		o.advanceCutoff(o.lastFlush)
 	}
 }
 
@@ -123,6 +118,7 @@ func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
 		o.startBackend(now) //nolint:errcheck // the next request gets the error
 	case isLocal:
 		o.requestWindows()
+		o.passSeen(now)
 	}
 }
 
@@ -253,6 +249,7 @@ func (o *feedOutput) endTransfer(t transfer) {
 		o.current.Load() == nil {
 		o.startBackend(time.Now()) //nolint:errcheck // the next request gets the error
 	}
+	o.passSeen(time.Now())
 }
 
 // awaitTransfers waits until no transfer is in progress. It reports false if ctx is done first.
@@ -294,10 +291,11 @@ func (o *feedOutput) requestWindows() {
 }
 
 // askAgain fetches the other edges' windows once more, if this edge packages the feed. A peer is ahead of its playlist,
-// so one of them has stood in for it during a stall.
-func (o *feedOutput) askAgain() {
+// so one of them has stood in for it during a stall. seen is the value of that peer's seenHeader, or 0.
+func (o *feedOutput) askAgain(seen int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.seen = max(o.seen, seen)
 	if m := o.current.Load(); m != nil {
 		o.asked = nil
 		o.followPackager(*m, time.Now())
@@ -321,6 +319,10 @@ func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
 		o.mu.Lock()
 		defer o.mu.Unlock()
 		for _, m := range windows {
+			if o.isOutdated(m) {
+				o.keepFiles(m)
+				continue
+			}
 			o.feed.Log.Info("took over the HLS and DASH segments", zap.String("from", edge))
 			o.successorUntil = time.Time{}
 			o.replaceBackend()

@@ -12,6 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/hashlru"
+	"weir/proxy/moment"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/ladder"
@@ -35,11 +36,13 @@ type feedOutput struct {
 	isTransferring atomic.Bool   // transfers is not empty
 	target         atomic.Int64  // the target duration at the last sweep
 	hasRetired     atomic.Bool   // retired is not empty
+	lastPart       moment.Time   // the last request for a part
 
 	mu           sync.Mutex
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
 	member       *remux.Member                   // nil while the output is not flushed
 	lastFlush    time.Time                       // about when the newest frame arrived
+	lastKey      time.Time                       // when the newest keyframe before lastFlush arrived
 	lastSweep    time.Time                       // when idle players were last removed
 	lastUsed     time.Time                       // when there last was a player
 	badPeer      string                          // a peer that supplies the feed but cannot package it
@@ -48,7 +51,9 @@ type feedOutput struct {
 	startAt      time.Duration  // see watch
 	requests     sync.WaitGroup // requests to peers
 	recorder     *recorder      // of the current backend, if the feed is time-shifted and packaged here
+	history      keptHistory
 	handoverState
+	takeover
 
 	respond respondFunc
 	players playerSet
@@ -109,6 +114,11 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 // packagedFile is the respondFunc for the files of the backend. If the packager moves meanwhile, it starts over. If
 // the peer edge that packages the stream fails, it first waits for the feed to reconnect.
 func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+	if isPart(name) {
+		o.lastPart.Store(time.Now())
+	} else if isPlaylist(name) {
+		o.awaitGossip(ctx)
+	}
 	for {
 		replacements := o.replacements.Load()
 		if a := o.retiredFile(name); a != nil {
@@ -163,6 +173,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 	o.watch()
 	o.joinStage(now)
 	state, _ := o.continuities.Get(o.feed.StreamKey)
+	o.takeover = takeover{startedAt: now}
 	var m segmentProvider
 	switch edge, _ := o.packagerEdge(now); {
 	case edge != "" && o.canAskEdges():
@@ -180,7 +191,7 @@ func (o *feedOutput) startBackend(now time.Time) (err error) {
 			return err
 		}
 	}
-	m.work() // on the history
+	o.work(m, now) // on the history
 	o.current.Store(&m)
 	return nil
 }
@@ -209,19 +220,23 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		}
 		return o.newLocalSegmentProvider(opt, previous)
 	}
-	if len(previous) == 1 && isLadder == (previous[0].Ladder() != nil) {
+	if self, _ := o.feed.Claim(); o.feed.FailedRank() <= self.Rank { // a pull has outranked that edge already
+		o.failedRank = o.feed.FailedRank()
+	}
+	if len(previous) == 1 && isLadder == (previous[0].Ladder() != nil) && continuityOf(previous[0]).Number >= o.seen {
 		return start(previous[0])
 	}
 	for _, m := range previous {
-		c := m.Continuity()
+		c := continuityOf(m)
 		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
 		o.advanceCutoff(now)
 	}
 	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
 	// because segments last longer than a second.
-	state.Number = max(state.Number, now.Unix())
-	opt.Terms = state
-	opt.ShortStart = len(previous) > 1 // players may have just waited for the first playlist of a stand-in
+	state.Number = max(state.Number, o.seen, now.Unix())
+	opt.Terms, o.firstNumber = state, state.Number
+	opt.HasPlayers = o.hasWaitingPlayers(now)
+	o.awaitsMedia = o.failedRank != 0 && !isLadder // a ladder has no history from before the failure
 	return start(nil)
 }
 
@@ -238,11 +253,14 @@ func (o *feedOutput) Flush(flow.DatagramBatch) (more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
+	if m := o.current.Load(); m != nil && o.awaitsMedia {
+		o.followPackager(*m, now) // the frames may come from the old packager, which then keeps the stream
+	}
 	if m := o.current.Load(); m != nil {
-		(*m).work()
+		o.work(*m, now)
 		o.followPackager(*m, now)
 	}
-	o.lastFlush = now
+	o.noteArrival(now)
 	if o.member != nil && now.Sub(o.lastSweep) > time.Second {
 		o.lastSweep = now
 		o.sweep(now)
@@ -265,6 +283,7 @@ func (o *feedOutput) IsIdle() bool {
 func (o *feedOutput) sweep(now time.Time) {
 	o.expireRetired(now)
 	o.recent.sweep(now)
+	o.keepHistory(now)
 	target := time.Duration(o.continuity().Segment) * time.Second
 	timeout := playerTimeout + 2*target
 	if o.feed.IsInTheWay() {
@@ -352,11 +371,11 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 		o.mu.Unlock()
 	}
 	state, _ := hls.ParseContinuity(h.Get(continuityHeader)) // an invalid one has no targets
-	if state.Number > o.continuity().Number {
-		o.askAgain()
-	}
 	if known, _ := o.continuities.Get(o.feed.StreamKey); state.Part > 0 && state.Number > known.Number {
 		o.continuities.Add(o.feed.StreamKey, state)
+	}
+	if seen := parseSeen(h); max(state.Number, seen) > o.continuity().Number {
+		o.askAgain(seen)
 	}
 }
 
@@ -364,6 +383,7 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 func (o *feedOutput) stop() {
 	o.closeBackend()
 	o.recent.sweep(time.Now().Add(recentFileTTL))
+	o.history.release()
 	o.retired = nil
 	o.hasRetired.Store(false)
 	if o.member != nil {
@@ -380,6 +400,9 @@ func (o *feedOutput) closeBackend() {
 			o.endRecorder()
 		}
 		o.continuities.Add(o.feed.StreamKey, (*m).continuity())
+		if peer, ok := (*m).(*peerSegmentProvider); ok {
+			o.seen = max(o.seen, peer.lastListing().seen)
+		}
 		(*m).close()
 	}
 }

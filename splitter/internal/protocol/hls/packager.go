@@ -97,6 +97,9 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	c := &localSegmentProvider{member: m, last: packager.Newest()}
 	if previous == nil {
 		packager.StartAt(o.startAt)
+		if opt.HasPlayers {
+			newReader = o.history.take
+		}
 		opt.ShortStart = opt.ShortStart || src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
 	} else {

@@ -41,6 +41,7 @@ type peerSegmentProvider struct {
 
 	mu        sync.Mutex
 	state     hls.PlaylistContinuity
+	listing   listing
 	responses map[string]*peerResponse // by name and query
 }
 
@@ -90,6 +91,7 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 	return &peerSegmentProvider{
 		peer: edge, client: o.feed.Edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop,
 		requests: &o.requests, state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
+		listing: listing{seen: o.seen},
 	}
 }
 
@@ -107,6 +109,12 @@ func (pp *peerSegmentProvider) continuity() hls.PlaylistContinuity {
 	pp.mu.Lock()
 	defer pp.mu.Unlock()
 	return pp.state
+}
+
+func (pp *peerSegmentProvider) lastListing() listing {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	return pp.listing
 }
 
 func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
@@ -188,6 +196,9 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if !pp.cutoff.IsZero() {
 		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
 	}
+	if seen := pp.lastListing().seen; seen > 0 {
+		req.Header.Set(seenHeader, strconv.FormatInt(seen, 10))
+	}
 	if pp.isEnded {
 		req.Header.Set(endedHeader, "1")
 	}
@@ -206,6 +217,9 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	pp.mu.Lock()
 	if state.Part > 0 { // otherwise the peer has no playlist yet
 		pp.state = state
+	}
+	if res.StatusCode == http.StatusOK {
+		pp.listing.update(res.Header, state, time.Now())
 	}
 	pp.mu.Unlock()
 	if err := peerError(res); err != nil {

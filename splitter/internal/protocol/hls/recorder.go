@@ -74,8 +74,10 @@ func (o *feedOutput) needsBackend() bool {
 	now := time.Now()
 	edge, _ := o.packagerEdge(now)
 	if edge != "" {
-		o.advanceCutoff(now.Add(recordInterval)) // that edge may record until the next call
 		o.isDoneWithOld = true
+	}
+	if edge != "" && o.peerListing().start.IsZero() { // otherwise cutOffBackend knows better
+		o.advanceCutoff(now.Add(recordInterval)) // that edge may record until the next call
 	}
 	return edge == "" && o.current.Load() == nil && now.After(o.successorUntil)
 }

@@ -85,6 +85,7 @@ type Config struct {
 	// What the outputs share. Register sets it.
 	ts        tsCache
 	converter *segmentaudio.Converter
+	stalls    *stallDetector
 	watched   *sync.Map // by live.StreamKey: the last *feedOutput with a backend, also for a while after its end
 }
 
@@ -98,8 +99,9 @@ type server struct {
 // maxContinuities is the number of streams whose playlist state is remembered after their feed has ended.
 const maxContinuities = 4096
 
-// Register adds the routes of HLS and DASH. The function that it returns records the time-shifted streams.
-func Register(cfg Config) (record func(context.Context)) {
+// Register adds the routes of HLS and DASH. The function that it returns must run while they are served.
+func Register(cfg Config) (run func(context.Context)) {
+	cfg.stalls = &stallDetector{}
 	cfg.ts, cfg.watched = tsCache{loadcache.New[*hls.Response](maxTSBytes, cfg.Log)}, &sync.Map{}
 	cfg.converter = segmentaudio.New(cfg.Feeds.Converters(), cfg.Log)
 	s := &server{Config: cfg, startedAt: time.Now()}
@@ -121,7 +123,14 @@ func Register(cfg Config) (record func(context.Context)) {
 	cfg.Router.Handle(route)
 	short := s.redirectShortURL // its route comes last, because it matches the other playlists too
 	cfg.Router.Handle(web.Route{Kind: route.Kind, Suffix: web.PlaylistSuffix, Serve: short, ServePast: short})
-	return s.record
+	return s.run
+}
+
+func (s *server) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	defer wg.Wait()
+	wg.Go(func() { s.stalls.run(ctx) })
+	s.record(ctx)
 }
 
 // isEntry reports whether a name is one of those that players open first.
@@ -246,6 +255,7 @@ func (s *server) serveFeed(w http.ResponseWriter, r *http.Request, f *live.Feed,
 	}
 	if v.Peer && !isAbandoned(r.Context(), err) {
 		w.Header().Set(continuityHeader, out.continuity().String())
+		out.describeOpenSegment(w.Header())
 	}
 	if err != nil {
 		ticket.Failed()

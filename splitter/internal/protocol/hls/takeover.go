@@ -1,0 +1,312 @@
+package hls
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/moment"
+	"weir/splitter/flow"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+)
+
+// A packager that fails hands no window over. Its stand-in starts a new playlist from its own history, where the old
+// playlist ends. If the old packager returns, it finds a better claim; see live.Feed.FailedRank. It has published
+// nothing since its stall, so its players can follow the stand-in's playlist as it is.
+
+const (
+	// openHeader, in a response to a peer, has the ages of the two times of hls.Muxer.OpenSegment, as Go durations. It
+	// is left out while players load parts, since they have nearly all frames. Older edges neither send nor read it.
+	openHeader = "Weir-Open-Segment"
+	// seenHeader has the sender's handoverState.seen. Unlike the number in continuityHeader, it is never that of a
+	// playlist that has not appeared. Older edges ignore it.
+	seenHeader = "Weir-Seen"
+
+	// gridInterval is that of hls.Muxer.OpenSegment.
+	gridInterval = 2 * time.Second
+	// keyframeMargin allows for the difference between the arrival times of a keyframe at two edges.
+	keyframeMargin = 200 * time.Millisecond
+	// gridTolerance is how early a keyframe may seem to be, and still count as having ended a segment.
+	gridTolerance = 50 * time.Millisecond
+	// partTTL is how long after a request for a part a stream counts as having low-latency players.
+	partTTL = 3 * time.Second
+	// takeoverTimeout is how long after the cutoff players may still be playing. Later, a hurried playlist saves them
+	// no stall, and an edge that returns from an outage would publish it before it has heard of the others.
+	takeoverTimeout = 8 * time.Second
+	// dateTolerance is how far the dates of a window may be ahead of this edge's clock.
+	dateTolerance = 500 * time.Millisecond
+)
+
+// A listing is what the responses of a packaging edge have said about its playlist.
+type listing struct {
+	hasResponded bool
+	seen         int64     // see handoverState
+	start, due   time.Time // see hls.Muxer.OpenSegment; zero if unknown
+}
+
+func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
+	*l = listing{hasResponded: true, seen: max(l.seen, state.Number)}
+	first, second, _ := strings.Cut(h.Get(openHeader), " ")
+	start, err := time.ParseDuration(first)
+	if err != nil {
+		return
+	}
+	if due, err := time.ParseDuration(second); err == nil {
+		l.start, l.due = now.Add(-max(start, 0)), now.Add(-due)
+	}
+}
+
+// end returns the cutoff for the edge's stand-in: a time just before the first keyframe that the edge cannot have
+// listed. It has had frames until lastFrame, and may have completed more segments since its last response. lastKey is
+// zero without video.
+func (l listing) end(lastFrame, lastKey time.Time) time.Time {
+	if l.start.IsZero() {
+		return lastFrame
+	}
+	margin := keyframeMargin
+	if lastKey.IsZero() { // a segment can start at any frame
+		lastKey, margin = lastFrame, 0
+	}
+	end := l.start
+	if late := lastKey.Add(gridTolerance).Sub(l.due); late >= 0 {
+		end = end.Add(late.Truncate(gridInterval) + gridInterval)
+		if lastKey.Before(end) {
+			end = lastKey
+		}
+	}
+	return end.Add(-margin)
+}
+
+func parseSeen(h http.Header) int64 {
+	n, err := strconv.ParseUint(h.Get(seenHeader), 10, 53) // far below an overflow of the media sequence
+	if err != nil {
+		return 0
+	}
+	return int64(n)
+}
+
+func isPart(name string) bool { return strings.Contains(name, "_part") }
+
+// describeOpenSegment sets openHeader. Of a ladder, it describes the first video rendition that delivers.
+func (o *feedOutput) describeOpenSegment(h http.Header) {
+	m := o.current.Load()
+	if m == nil || time.Since(o.lastPart.Load()) < partTTL {
+		return
+	}
+	local, ok := (*m).(localProvider)
+	if !ok {
+		return
+	}
+	for _, muxer := range local.muxers() {
+		if start, due := muxer.OpenSegment(); !start.IsZero() && muxer.Name() != hls.AudioMember {
+			age := func(t time.Time) time.Duration { return time.Since(t).Truncate(time.Millisecond) }
+			h.Set(openHeader, fmt.Sprint(age(start), " ", age(due)))
+			return
+		}
+	}
+}
+
+// peerListing returns that of the backend, which is empty unless it fetches from a peer.
+func (o *feedOutput) peerListing() listing {
+	if m := o.current.Load(); m != nil {
+		if peer, ok := (*m).(*peerSegmentProvider); ok {
+			return peer.lastListing()
+		}
+	}
+	return listing{}
+}
+
+// noteArrival records that the output has been flushed. o.mu must be held.
+func (o *feedOutput) noteArrival(now time.Time) {
+	if o.feed.HasLostPeer() { // the frames are from its next source
+		return
+	}
+	o.lastFlush = now
+	if m := o.current.Load(); m != nil && (*m).edge() != "" && o.member != nil {
+		o.lastKey = o.member.Stage.Flow.Arrivals().Keyframe
+	}
+}
+
+// cutOffBackend keeps the successors of the backend from repeating its media. o.mu must be held.
+func (o *feedOutput) cutOffBackend() {
+	m := o.current.Load()
+	if m == nil || (*m).continuity().Part == 0 {
+		return
+	}
+	l := o.peerListing()
+	hasServed := l.hasResponded || ((*m).edge() == "" && !isStarting(*m))
+	if hasServed || !o.hasWaitingPlayers(time.Now()) { // otherwise the cutoff of its predecessor holds
+		o.advanceCutoff(l.end(o.lastFlush, o.lastKey))
+	}
+}
+
+// hasWaitingPlayers reports whether another packager has served the stream until just now. o.mu must be held.
+func (o *feedOutput) hasWaitingPlayers(now time.Time) bool {
+	return now.Sub(o.cutoff) < takeoverTimeout
+}
+
+// A keptHistory is a position at the start of a flow's history. The flow itself drops that when it loses its source,
+// which is just when a stand-in needs it. The zero value has no position.
+type keptHistory struct {
+	flow   *flow.Flow
+	reader flow.Reader
+}
+
+func (h *keptHistory) release() {
+	if h.flow != nil {
+		h.reader.Stop()
+		*h = keptHistory{}
+	}
+}
+
+// take returns a reader at the position, or else at the start of the history that f has now.
+func (h *keptHistory) take(f *flow.Flow) flow.Reader {
+	if h.flow != f {
+		return f.NewHistoryReader()
+	}
+	r := h.reader
+	*h = keptHistory{}
+	return r
+}
+
+// keepHistory advances o.history while another edge packages the feed, and releases it once no takeover can need it.
+// o.mu must be held.
+func (o *feedOutput) keepHistory(now time.Time) {
+	switch {
+	case !o.peerListing().start.IsZero() && o.feed.State() == live.Up && o.feed.Ladder() == nil:
+		o.history.release()
+		src := o.member.Stage.Flow
+		o.history = keptHistory{src, src.NewHistoryReader()}
+	case !o.hasWaitingPlayers(now) && !o.feed.HasLostPeer():
+		o.history.release()
+	}
+}
+
+// takeover is the part of a feedOutput that says how its backend has come about. feedOutput.mu guards it.
+type takeover struct {
+	startedAt   time.Time
+	firstNumber int64  // the lowest media sequence number of a new playlist; otherwise 0
+	failedRank  uint64 // of the edge for which the backend stands in, until it has a playlist; otherwise 0
+	// awaitsMedia is set while a stand-in has only history. If the only encoder is connected to the failed edge, that
+	// lasts until the edge returns, which then continues its own playlist.
+	awaitsMedia bool
+}
+
+// work lets the backend process new frames, unless it is still open which edge should publish them. o.mu must be held.
+func (o *feedOutput) work(m segmentProvider, now time.Time) {
+	if o.awaitsMedia && o.member != nil {
+		o.awaitsMedia = !o.member.Stage.Flow.Arrivals().Any.After(o.startedAt)
+	}
+	mayBeReplaced := o.gossipDelay(now) > 0 && o.current.Load() != nil // a new ladder must open its renditions
+	if o.awaitsMedia || mayBeReplaced {
+		return
+	}
+	m.work()
+	if o.failedRank != 0 && !isStarting(m) {
+		o.feed.Outrank(o.failedRank)
+		o.failedRank = 0
+	}
+}
+
+// isOutdated reports whether a window has ended before this edge's playlist began, so that its players can follow that
+// without a repeat, and without a sequence number that goes back. o.mu must be held.
+func (o *feedOutput) isOutdated(window *hls.Muxer) bool {
+	m := o.current.Load()
+	if m == nil || (*m).edge() != "" || isStarting(*m) {
+		return false
+	}
+	theirs, ours := continuityOf(window), (*m).continuity()
+	isBelow := theirs.Number <= o.firstNumber && theirs.Breaks <= ours.Breaks
+	return isBelow && endOfSegments(window).Before(o.startedAt.Add(dateTolerance))
+}
+
+// keepFiles serves the media of a window that nothing will continue. o.mu must be held.
+func (o *feedOutput) keepFiles(window *hls.Muxer) {
+	o.retire(window)
+	o.retired[len(o.retired)-1].isTaken = true
+}
+
+// continuityOf returns the state of a sealed muxer, or of its ladder.
+func continuityOf(window *hls.Muxer) hls.PlaylistContinuity {
+	if l := window.Ladder(); l != nil {
+		return l.Continuity()
+	}
+	return window.Continuity()
+}
+
+// passSeen starts a new playlist if players have had higher numbers from a packager whose window has not arrived. o.mu
+// must be held.
+func (o *feedOutput) passSeen(now time.Time) {
+	m := o.current.Load()
+	if m == nil || (*m).edge() != "" || len(o.transfers) > 0 {
+		return
+	}
+	if own := (*m).continuity(); own.Number < o.seen && now.After(o.successorUntil) {
+		known, _ := o.continuities.Get(o.feed.StreamKey)
+		o.replaceBackend()
+		if known.Number > own.Number { // it has the discontinuity sequence of those players
+			o.continuities.Add(o.feed.StreamKey, known)
+		}
+		o.startBackend(now) // the next request gets the error
+	}
+}
+
+const (
+	heartbeatInterval = 250 * time.Millisecond
+	// minStall is a little less than the time in which the other edges exclude this one.
+	minStall = 900 * time.Millisecond
+	// resumeDelay is how long it takes after a stall to read the gossip that has come meanwhile: several rounds.
+	resumeDelay = 600 * time.Millisecond
+)
+
+// A stallDetector notices when this process has not run for a while. A gap between frames cannot show that, since the
+// source may have paused.
+type stallDetector struct{ lastBeat, resumedAt moment.Time }
+
+func (d *stallDetector) run(ctx context.Context) {
+	defer d.lastBeat.Store(time.Time{})
+	for ok := true; ok; ok = proxy.Sleep(ctx, heartbeatInterval) {
+		d.beat(time.Now())
+	}
+}
+
+func (d *stallDetector) beat(now time.Time) {
+	d.resumedAt.Store(d.lastResumed(now))
+	d.lastBeat.Store(now)
+}
+
+// lastResumed returns when the last stall has ended, even if beat has not run since, or the zero time. d may be nil.
+func (d *stallDetector) lastResumed(now time.Time) time.Time {
+	if d == nil {
+		return time.Time{}
+	}
+	if last := d.lastBeat.Load(); !last.IsZero() && now.Sub(last) > minStall {
+		return now
+	}
+	return d.resumedAt.Load()
+}
+
+// gossipDelay returns for how much longer another edge may have taken the feed over without this one knowing.
+func (o *feedOutput) gossipDelay(now time.Time) time.Duration {
+	if o.feed.Directory == nil {
+		return 0
+	}
+	return max(0, o.cfg.stalls.lastResumed(now).Add(resumeDelay).Sub(now))
+}
+
+// awaitGossip keeps a packager that has stalled from serving a playlist that its stand-in has passed.
+func (o *feedOutput) awaitGossip(ctx context.Context) {
+	m, delay := o.current.Load(), o.gossipDelay(time.Now())
+	if delay > 0 && m != nil && (*m).edge() == "" && proxy.Sleep(ctx, delay) {
+		o.mu.Lock()
+		defer o.mu.Unlock()
+		if o.current.Load() == m {
+			o.followPackager(*m, time.Now())
+		}
+	}
+}

@@ -1,0 +1,239 @@
+package hls
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/web"
+)
+
+func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
+	const ms = time.Millisecond
+	zero := time.Now()
+	f := func(name, header string, lastFrame, lastKey, want time.Duration) {
+		t.Helper()
+		var l listing
+		l.update(http.Header{openHeader: {header}}, hls.PlaylistContinuity{}, zero)
+		if got := l.end(zero.Add(lastFrame), zero.Add(lastKey)).Sub(zero); got != want {
+			t.Errorf("%s: cutoff at %v, want %v", name, got, want)
+		}
+	}
+	f("the segment is still open", "0s -1.5s", 1400*ms, 1000*ms, -keyframeMargin)
+	f("its last keyframe is outstanding", "0s -1.5s", 1900*ms, 1000*ms, -keyframeMargin)
+	f("it has been completed", "0s -1.5s", 3400*ms, 3000*ms, 2000*ms-keyframeMargin)
+	f("so has the next", "0s -1.5s", 4100*ms, 4000*ms, 4000*ms-keyframeMargin)
+	f("a GOP of 1.5 s", "0s -1s", 1900*ms, 1500*ms, 1500*ms-keyframeMargin)
+	f("a GOP of 5 s", "0s -1s", 4900*ms, 0, -keyframeMargin)
+	f("an older edge, or players of parts", "", 1400*ms, 1000*ms, 1400*ms)
+	f("an invalid header", "0s x", 1400*ms, 1000*ms, 1400*ms)
+}
+
+// A packagingEdge is an upstream with one other edge, which has an older claim.
+type packagingEdge struct {
+	standInUpstream
+	proxy.Membership
+	drainingEdge
+	hasFailed atomic.Bool
+}
+
+func (e *packagingEdge) AllHolders(string) []proxy.Holder {
+	return []proxy.Holder{{Edge: "b", Rank: 100}}
+}
+
+func (e *packagingEdge) Holders(key string) []proxy.Holder {
+	if e.hasFailed.Load() {
+		return nil
+	}
+	return e.AllHolders(key)
+}
+
+func (e *packagingEdge) AskEdge(_ string, req *http.Request) (*http.Response, error) {
+	if e.hasFailed.Load() {
+		return nil, errors.New("not responding")
+	}
+	s := &server{Config: Config{Router: web.NewRouter(web.Config{Feeds: e.feeds, Gate: proxy.Open})}}
+	s.outputs.New = func(*live.Feed) *feedOutput { return e.out }
+	w, r := httptest.NewRecorder(), req.WithContext(proxy.WithViewer(req.Context(), &proxy.Viewer{Peer: true}))
+	if name := req.URL.Path[len("/radio"):]; name == windowName {
+		s.serveWindows(w, r, e.out.feed)
+	} else {
+		s.serveFeed(w, r, e.out.feed, name)
+	}
+	return w.Result(), nil
+}
+
+// playAll is playRadio for several edges.
+func playAll(from, to int, outputs ...*feedOutput) {
+	for n := from; n < to; n++ {
+		sendRadioFrame(n, outputs...)
+		<-time.After(20 * time.Millisecond)
+		synctest.Wait()
+	}
+}
+
+// newPeerOfPackager returns an edge whose player has followed the playlist of another up to frame 460.
+func newPeerOfPackager(t *testing.T) (*feedOutput, *packagingEdge) {
+	e := &packagingEdge{}
+	e.Upstream = proxytest.Env(t).Upstream
+	e.out, e.feeds = newRadio(t, nil, 0), livetest.NewRegistry(t, live.RegistryConfig{}, nil)
+	o := newRadio(t, e, 0)
+	_, err := e.out.ensureBackend()
+	proxytest.Must(t, err)
+	playAll(0, 350, o, e.out)
+	_, err = o.respond(t.Context(), "/"+hls.StandardPlaylist, nil)
+	proxytest.Must(t, err)
+	playAll(350, 460, o, e.out)
+	return o, e
+}
+
+func muxerOf(o *feedOutput) *hls.Muxer { return (*o.current.Load()).(localProvider).muxers()[0] }
+
+// frameRange returns the numbers of the first and the last frame in the complete segments.
+func frameRange(t *testing.T, o *feedOutput) (first, last int) {
+	all, _, err := muxerOf(o).Segments(t.Context())
+	proxytest.Must(t, err)
+	head, tail := all[0].Tracks()[0].Append(nil), all[len(all)-1].Tracks()[0].Append(nil)
+	return int(binary.BigEndian.Uint16(head[1:])), int(binary.BigEndian.Uint16(tail[len(tail)-2:]))
+}
+
+func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		_, listed := frameRange(t, e.out)
+		e.hasFailed.Store(true)
+		o.feed.Flow.SourceLost()
+		playAll(460, 470, o)
+		if isStarting(*o.current.Load()) {
+			t.Fatal("running players have no playlist")
+		}
+		if first, _ := frameRange(t, o); first < listed-5 || first > listed+10 {
+			t.Errorf("the playlist starts at frame %d, and the old one ends at %d", first, listed)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if _, err := o.respond(ctx, indexName, nil); err == nil {
+			t.Error("a new player starts with one short segment")
+		}
+		playAll(470, 650, o)
+		_, err := o.respond(t.Context(), indexName, nil)
+		proxytest.Must(t, err)
+	})
+}
+
+func TestStandInKeepsTheStream(t *testing.T) {
+	f := func(name string, hasServed, wantsSamePlaylist bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o, e := newPeerOfPackager(t)
+			e.hasFailed.Store(true)
+			if hasServed {
+				playAll(460, 700, o, e.out)
+			} else {
+				playAll(460, 700, o)
+			}
+			before, theirs := muxerOf(o), e.out.continuity()
+			e.hasFailed.Store(false)
+			playAll(700, 850, o)
+			if (*o.current.Load()).edge() != "" || o.continuity().Number < theirs.Number {
+				t.Fatalf("%s: the stream has moved back, or its numbers have", name)
+			}
+			if isSame := muxerOf(o) == before; isSame != wantsSamePlaylist {
+				t.Errorf("%s: the playlist goes on: %t", name, isSame)
+			}
+		})
+	}
+	f("after a stall", false, true)
+	f("after a partition", true, false)
+}
+
+// The stream has no frames while the edge of its only encoder is away.
+func TestEdgeWithTheEncoderKeepsTheStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		before := muxerOf(e.out)
+		e.hasFailed.Store(true)
+		o.Flush(nil)
+		<-time.After(5 * time.Second)
+		o.Flush(nil)
+		e.hasFailed.Store(false)
+		playAll(460, 600, o, e.out)
+		if (*o.current.Load()).edge() != "b" || muxerOf(e.out) != before {
+			t.Error("the playlist has moved or started over")
+		}
+	})
+}
+
+func TestSequenceNumbersPassThoseThatPeersHaveSeen(t *testing.T) {
+	f := func(name, header string, wantsRestart bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newRadio(t, nil, 0)
+			_, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			playRadio(o, 0, 300)
+			ahead := o.continuity()
+			ahead.Number += 1000
+			h := http.Header{continuityHeader: {ahead.String()}, header: {strconv.FormatInt(ahead.Number, 10)}}
+			o.adoptContinuity(h)
+			playRadio(o, 300, 450)
+			if hasRestarted := o.continuity().Number >= ahead.Number; hasRestarted != wantsRestart {
+				t.Errorf("%s: the number is %d, and the peer's %d", name, o.continuity().Number, ahead.Number)
+			}
+		})
+	}
+	f("players have seen them", seenHeader, true)
+	f("a stand-in has never published them", "Other", false)
+}
+
+func TestPackagerWaitsForGossipOnlyAfterItsOwnStall(t *testing.T) {
+	f := func(name string, isRunning bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o := newRadio(t, standInUpstream{Upstream: proxytest.Env(t).Upstream, standIn: newRadio(t, nil, 0)}, 0)
+			o.cfg.stalls = &stallDetector{}
+			_, err := o.ensureBackend()
+			proxytest.Must(t, err)
+			playRadio(o, 0, 300)
+			var wg sync.WaitGroup
+			defer wg.Wait()
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			o.cfg.stalls.beat(time.Now())
+			if !isRunning {
+				<-time.After(4 * time.Second)
+			}
+			wg.Go(func() { o.cfg.stalls.run(ctx) })
+			if isRunning {
+				<-time.After(4 * time.Second)
+			}
+			playlist := func() []byte {
+				a, err := muxerOf(o).Get(t.Context(), hls.LowLatencyPlaylist, nil)
+				proxytest.Must(t, err)
+				return a.Pieces[0]
+			}
+			before := playlist()
+			playRadio(o, 300, 325)
+			if hasPublished := !bytes.Equal(playlist(), before); hasPublished != isRunning {
+				t.Errorf("%s: published at once: %t", name, hasPublished)
+			}
+			playRadio(o, 325, 350)
+			if bytes.Equal(playlist(), before) {
+				t.Errorf("%s: the playlist stands", name)
+			}
+		})
+	}
+	f("the process has stalled", false)
+	f("the source has paused", true)
+}
