@@ -20,7 +20,10 @@ import (
 	"weir/proxy/udp"
 )
 
-const shippedConfig = "/etc/weir/weir.yaml"
+const (
+	shippedConfig = "/etc/weir/weir.yaml"
+	enabledUnits  = "/etc/systemd/system/multi-user.target.wants/"
+)
 
 // After installation, one edited line makes the edge play. The edited file survives an upgrade and a removal, and a
 // purge deletes everything.
@@ -30,8 +33,11 @@ func TestPackageOnDebian(t *testing.T) {
 	d := newDebianOverlay(t)
 	origin := edgetest.Origin(t, origintest.Options{}).URL()
 	d.install(t, "v1.0-rc1", "rpm")
-	if out := d.run(t, "systemd-analyze", "verify", "weir.service"); out != "" {
+	if out := d.run(t, "systemd-analyze", "verify", "weir.service", "weir-agent.service"); out != "" {
 		t.Errorf("systemd-analyze verify:\n%s", out)
+	}
+	if d.has(enabledUnits + "weir-agent.service") {
+		t.Error("the agent is enabled by default")
 	}
 	unit := d.run(t, "cat", "/usr/lib/systemd/system/weir.service")
 	for line, otherwise := range map[string]string{
@@ -77,6 +83,30 @@ func TestPackageOnDebian(t *testing.T) {
 	if d.has("/etc/weir") || d.has("/var/cache/weir") {
 		t.Error("purging left files behind")
 	}
+}
+
+// An origin server gets the agent, as in the guide to installing. Its edge stays masked, also through an upgrade.
+func TestAgentPackageOnDebian(t *testing.T) {
+	needInstallFlag(t)
+	t.Parallel()
+	d := newDebianOverlay(t)
+	d.run(t, "ln", "-s", "/dev/null", "/etc/systemd/system/weir.service") // systemctl mask weir
+	for _, version := range []string{"v1.0", "v1.1"} {
+		d.install(t, version)
+		if got := d.run(t, "readlink", "/etc/systemd/system/weir.service"); got != "/dev/null\n" {
+			t.Errorf("%s: weir.service leads to %q", version, got)
+		}
+	}
+	d.run(t, "sed", "-i", "-E", `s/^#(rtsp|cluster.key-file):/\1:/`, "/etc/weir/agent.yaml")
+	d.run(t, "sh", "-c", "head -c 32 /dev/urandom | base64 >/etc/weir/cluster.keys")
+	_, line, _ := strings.Cut(d.run(t, "cat", "/usr/lib/systemd/system/weir-agent.service"), "\nExecStart=")
+	line, _, _ = strings.Cut(line, "\n")
+	cmd := d.command("weir:weir", append(strings.Fields(line), "-rtsp", proxytest.ClosedAddr(t),
+		"-admin", proxytest.ClosedAddr(t), "-cluster.listen", proxytest.ClosedAddr(t))...)
+	name, ready := fakeSystemd(t)
+	cmd.Env = append(os.Environ(), "NOTIFY_SOCKET="+name)
+	t.Cleanup(proxytest.Start(t, cmd).Kill)
+	ready()
 }
 
 // install builds a deb of the binary under test and installs it. It also builds the package formats in more.

@@ -25,6 +25,10 @@ contents:
     dst: /etc/weir/weir.yaml
     type: config|noreplace
     file_info: {mode: 0640, group: weir}
+  - src: deploy/package/agent.yaml
+    dst: /etc/weir/agent.yaml
+    type: config|noreplace
+    file_info: {mode: 0640, group: weir}
   - src: deploy/package/weir.env
     dst: /etc/weir/weir.env
     type: config|noreplace
@@ -34,6 +38,9 @@ contents:
     file_info: {mode: 0750, owner: weir, group: weir}
   - src: deploy/package/weir.service
     dst: /usr/lib/systemd/system/weir.service
+    file_info: {mode: 0644}
+  - src: deploy/package/weir-agent.service
+    dst: /usr/lib/systemd/system/weir-agent.service
     file_info: {mode: 0644}
   - src: deploy/package/30-weir.conf
     dst: /usr/lib/sysctl.d/30-weir.conf
