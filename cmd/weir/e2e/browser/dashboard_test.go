@@ -176,6 +176,32 @@ func TestDashboard(t *testing.T) {
 	}
 }
 
+// busyOrigins makes the API list an origin that has an agent, and a value in every column.
+const busyOrigins = `(real => fetch = (url, ...rest) => !/origins(\?|$)/.test(url) ? real(url, ...rest) :
+	Promise.resolve(Response.json({total: 1, items: [{
+		agent: 'media-server-01-origin', scheme: 'https', name: '192.168.100.101:8443', state: 'up', draining: true,
+		since: '2020-01-01T10:00:00Z', pools: ['/live/', '/vod/'], streams: ['/live/a', '/live/b'], weight: 100,
+		sessions: 1200, load: 1, failures: 120, dials: 12000, last_error: 'connection refused',
+		recent: {requests: 12000, failures: 120, first_byte_seconds: 0.12, '2xx': 11880, '5xx': 120},
+	}]})))(fetch); true`
+
+func TestOriginsPageFitsALaptop(t *testing.T) {
+	proxytest.Need(t, chromium, chromium)
+	t.Parallel()
+	d := openDashboard(t, harness.StartNode(t, "-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-splitter.udp", ""), "")
+	d.emulate(1280, "light")
+	d.focus("Origins")
+	d.eval(busyOrigins, new(bool))
+	d.press("Origins")
+	d.expect("tbody", "media-server-01-origin")
+	d.screenshot("origins")
+	var hidden int
+	d.eval(`(s => s.scrollWidth - s.clientWidth)(document.querySelector('[aria-label="Origins table"]'))`, &hidden)
+	if hidden > 0 {
+		t.Errorf("the table is %d pixels too wide", hidden)
+	}
+}
+
 func TestEmptyDashboardInvitesToAddASource(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
