@@ -92,7 +92,7 @@ func NewConfig() *Config {
 const description = `Runs next to an unmodified origin server, and reports its health and load to edges
 and to load balancers such as HAProxy. For example:
 
-  weir agent -rtsp 127.0.0.1:554 -cluster.join edge1 -cluster.key-file cluster.keys
+  weir agent -rtsp 127.0.0.1:554 -cluster.join edge1,edge2,edge3 -cluster.key-file cluster.keys
   weir agent -drain
   weir agent -ready
 
