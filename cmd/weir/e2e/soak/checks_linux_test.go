@@ -97,6 +97,10 @@ func TestOnlyTheManualExcuses(t *testing.T) {
 	f(true, upgrade, gap, gop, 0)
 	f(false, upgrade, gap, 2*gop, 0)
 	f(false, reload, pause, 2*time.Second, 0)
+	v.kind = lowHLS
+	f(true, freeze, pause, 5*time.Second, 4*time.Second)
+	f(false, freeze, pause, 7*time.Second, 4*time.Second)
+	f(false, freeze, gap, 2*time.Second, 9*time.Second)
 }
 
 // No event excuses a finding of any size, whatever its stream and viewer.

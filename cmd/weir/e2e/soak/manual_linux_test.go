@@ -17,6 +17,8 @@ const (
 	failover = 2200*time.Millisecond + slack
 	// newPlaylist is the time from a packager's first frame to its first playlist: 3 s, and then the end of a segment.
 	newPlaylist = 3*time.Second + segment
+	// takeover is the longest wait for a segment, and the most media that is lost, when a packager fails (cluster.md).
+	takeover = 5 * time.Second
 	// srtTimeout is how long SRT takes to notice a silent peer.
 	srtTimeout = 5 * time.Second
 	// recovery is how long the effects of an event may outlast it (cluster.md).
@@ -257,13 +259,26 @@ func (f finding) isFromLostPeer(ev *event) bool {
 		return true
 	case ev.is(stop):
 		return false
-	case f.is(playlist): // a stalled edge serves its own until it has heard of its stand-in
+	case f.is(playlist): // a stalled edge of an older release serves its own until it has heard of its stand-in
 		hasJustResumed := ev.is(freeze) && f.at > ev.end && f.at <= ev.end+2*time.Second+slack
-		return hasJustResumed && f.habit == roam && !f.isPast()
+		return *old != "" && hasJustResumed && f.habit == roam && !f.isPast()
 	case f.isHLS():
-		return f.is(httpError) || f.isLossWithin(failover+newPlaylist)
+		return f.is(httpError) || f.isFromTakeover(ev)
 	}
 	return f.stream.encoders[0].isPulled() && f.isLossWithin(failover)
+}
+
+// isFromTakeover allows a gap and a pause when a packager fails, and none when it returns. An older release takes
+// longer, and does so both times.
+func (f finding) isFromTakeover(ev *event) bool {
+	if *old != "" {
+		return f.isLossWithin(failover + newPlaylist)
+	}
+	limit := takeover + reloadInterval
+	if f.stream.members != nil {
+		limit += segment // cluster.md
+	}
+	return f.is(gap, pause) && f.size <= limit && f.position <= ev.start+limit
 }
 
 // isFromLostRecorder allows a gap for what an edge has recorded while that edge is away, and an overlap after a stall.
