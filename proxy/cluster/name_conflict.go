@@ -95,7 +95,8 @@ func (c *Cluster) conflictingMembers(now time.Time) (all []*member) {
 		all = append(all, m)
 	}
 	for _, m := range c.sameNameMembers() {
-		if m.persists(m.since, now) && m.state <= stateAlive && c.broadcaster.state == stateAlive { // neither is shutting down
+		isShuttingDown := m.state > stateAlive || c.broadcaster.state != stateAlive
+		if m.persists(m.since, now) && !isShuttingDown {
 			all = append(all, m)
 		}
 	}

@@ -8,8 +8,8 @@ import (
 	"weir/proxy/alert"
 )
 
-// UDP counts as blocked after udpBlockedProbes probes that succeeded only over TCP, each within udpFailureTTL of the one
-// before. A lost datagram or a paused node causes one such probe.
+// UDP counts as blocked after udpBlockedProbes probes that succeeded only over TCP, each within udpFailureTTL of the
+// one before. A lost datagram or a paused node causes one such probe.
 const (
 	udpBlockedProbes = 5
 	udpFailureTTL    = time.Minute

@@ -110,8 +110,8 @@ func (t *outageTable) print() {
 	defer w.Flush()
 	fmt.Fprintln(w, "AN EDGE\tSTREAM\tPLAYER\tAT THAT EDGE\tAT THE OTHERS")
 	for _, row := range t.rows {
-		cells := t.cells[row]
-		fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%v\n", row.phase, row.stream, row.measure, medianOf(cells[0]), medianOf(cells[1]))
+		own, others := medianOf(t.cells[row][0]), medianOf(t.cells[row][1])
+		fmt.Fprintf(w, "%s\t%s\t%s\t%v\t%v\n", row.phase, row.stream, row.measure, own, others)
 	}
 }
 

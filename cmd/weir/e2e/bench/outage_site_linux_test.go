@@ -27,7 +27,7 @@ const (
 )
 
 // An outageSite is the deployment of BenchmarkFleetOutage: two nginx origins with ffmpeg's live HLS and an RTSP origin,
-// each with an agent; three hosts with an edge and an nginx cache; and one HAProxy for the edges and one for the caches.
+// each with an agent; three hosts with an edge and an nginx cache; and an HAProxy each for the edges and the caches.
 type outageSite struct {
 	b                       *testing.B
 	lan                     *harness.LAN
@@ -245,7 +245,7 @@ func (s *outageSite) findLivePath() string {
 	return ""
 }
 
-// findProxiedPath returns a playlist that the first edge fetches for the others. It waits for a player's three segments.
+// findProxiedPath returns a playlist that the first edge fetches for the others, once it has three segments.
 func (s *outageSite) findProxiedPath() string {
 	proxytest.WaitFor(s.b, "ffmpeg has written three segments", func() bool {
 		playlist, _ := os.ReadFile(s.dir + "/index.m3u8")
