@@ -232,7 +232,8 @@ func TestShutdownHandsOverToIdleEdge(t *testing.T) {
 	}
 }
 
-// While the edge with the pull is unreachable for two seconds, another one pulls too. Players notice nothing.
+// While the edge with the pull is unreachable for two seconds, another one pulls and packages too. Its players go on
+// with new playlists.
 func TestDuplicatePullMergesAfterStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newSimCluster(t, 0)
@@ -241,9 +242,10 @@ func TestDuplicatePullMergesAfterStall(t *testing.T) {
 		for _, e := range edges {
 			viewers = append(viewers, e.watch(t, "/cam"))
 		}
-		player, stop := c.startPlayer(nil)
+		player, stop := c.startPlayer(edges[0])
 		defer stop()
 		c.settle("start", time.Now(), player)
+		player.maySkip.Store(true)
 		edges[2].cutOff(true)
 		time.Sleep(2 * time.Second)
 		if from := edges[1].feedStatus("/cam").Origin; from != "camera" {
