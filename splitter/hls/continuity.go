@@ -132,11 +132,22 @@ func (m *Muxer) isReadyForNewPlayers(s *playlistSnapshot) bool {
 	return m.canStart(complete, s.open().duration) || s.segments[0].number+int64(s.listed) < s.open().number
 }
 
-// OpenSegment returns when the first frame of the open segment has arrived, and from when a keyframe ends that segment.
-// The same goes for the later segments, at intervals of two seconds. Both times are zero without a playlist.
-func (m *Muxer) OpenSegment() (start, due time.Time) {
+// An OpenSegment describes the segment that a muxer has not completed yet.
+type OpenSegment struct {
+	Number int64
+	Start  time.Duration // its first timestamp
+	// OpenedAt is when its first frame has arrived, and DueAt from when a keyframe ends it. The same goes for the later
+	// segments, at intervals of two seconds.
+	OpenedAt, DueAt time.Time
+}
+
+// OpenSegment returns the zero value without a playlist, or while that gets no media.
+func (m *Muxer) OpenSegment() OpenSegment {
 	s := m.current.Load()
-	return s.openedAt, s.dueAt
+	if s.openedAt.IsZero() {
+		return OpenSegment{}
+	}
+	return OpenSegment{Number: s.open().number, Start: s.open().start, OpenedAt: s.openedAt, DueAt: s.dueAt}
 }
 
 // startWith builds the first segments. The open one starts at all[edge].
@@ -146,6 +157,10 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,
 		derived: &segmentFormatCache{},
 	}}
+	if m.opt.ReplacesOpen {
+		m.open().number--
+		m.open().discontinuities--
+	}
 	if m.ladder != nil {
 		m.open().number = m.ladder.numberAt(all[0].Begins)
 	}

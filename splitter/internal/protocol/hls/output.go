@@ -132,8 +132,10 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 		if m != nil {
 			a, err = (*m).respond(ctx, name, query)
 		}
+		// Sealing completes the open segment, whose number a stand-in may have used.
+		isDoubtful := err != nil || (isPlaylist(name) && o.hasRetired.Load())
 		switch {
-		case m == nil && err == nil, err != nil && o.isReplacedSince(replacements):
+		case m == nil && err == nil, isDoubtful && o.isReplacedSince(replacements):
 			continue
 		case errors.Is(err, hls.ErrEnded) && query != nil && m != nil && o.hasRetired.Load():
 			return (*m).respond(ctx, name, nil) // the player's next request goes to the new process
@@ -231,11 +233,17 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
 		o.advanceCutoff(now)
 	}
-	// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
-	// because segments last longer than a second.
-	state.Number = max(state.Number, o.seen, now.Unix())
-	opt.Terms, o.firstNumber = state, state.Number
 	opt.HasPlayers = o.hasWaitingPlayers(now)
+	opt.ReplacesOpen = opt.HasPlayers && len(previous) == 0 && !isLadder && o.canReplaceOpen(state)
+	if opt.ReplacesOpen {
+		o.firstNumber = state.Number + 1 // sealing completes the old packager's open segment
+	} else {
+		// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
+		// because segments last longer than a second.
+		state.Number = max(state.Number, o.seen, now.Unix())
+		o.firstNumber = state.Number
+	}
+	opt.Terms = state
 	o.awaitsMedia = o.failedRank != 0 && !isLadder // a ladder has no history from before the failure
 	return start(nil)
 }
@@ -368,6 +376,9 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 	if age, err := time.ParseDuration(h.Get(cutoffHeader)); err == nil {
 		o.mu.Lock()
 		o.advanceCutoff(time.Now().Add(-max(age, 0)))
+		if unlisted := parsePosition(h.Get(unlistedHeader)); unlisted.number > o.unlisted.number {
+			o.unlisted = unlisted
+		}
 		o.mu.Unlock()
 	}
 	state, _ := hls.ParseContinuity(h.Get(continuityHeader)) // an invalid one has no targets

@@ -11,6 +11,7 @@ import (
 	"weir/proxy/moment"
 	"weir/splitter/dash"
 	"weir/splitter/flow"
+	"weir/splitter/frames"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
@@ -95,6 +96,7 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	opt.LiveEdge = src.LiveEdge
 	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
 	c := &localSegmentProvider{member: m, last: packager.Newest()}
+	sink := frames.Sink(packager)
 	if previous == nil {
 		packager.StartAt(o.startAt)
 		if opt.HasPlayers {
@@ -102,6 +104,11 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 		}
 		opt.ShortStart = opt.ShortStart || src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
+		if opt.ReplacesOpen {
+			packager.StartAt(o.unlisted.start)
+			sink = &cutPackager{Packager: packager, video: c.cutoff, others: c.cutoff}
+			c.cutoff = remux.Cutoff{}
+		}
 	} else {
 		var start time.Duration
 		c.muxer, start = previous.Resume(opt)
@@ -117,7 +124,7 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 			newReader = (*flow.Flow).NewReader
 		}
 	}
-	c.dash, c.detach = dash.New(c.muxer, opt.Query), sync.OnceFunc(m.Attach(packager, newReader))
+	c.dash, c.detach = dash.New(c.muxer, opt.Query), sync.OnceFunc(m.Attach(sink, newReader))
 	return c, nil
 }
 

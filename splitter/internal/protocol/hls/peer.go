@@ -35,6 +35,7 @@ type peerSegmentProvider struct {
 	stop     context.CancelFunc
 	requests *sync.WaitGroup // owned by the output
 	cutoff   time.Time       // see handoverState
+	unlisted position        // likewise
 	isEnded  bool            // it belongs to an endedStream
 
 	reading atomic.Int64 // bytes reserved for the responses that are being read
@@ -91,7 +92,7 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 	return &peerSegmentProvider{
 		peer: edge, client: o.feed.Edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop,
 		requests: &o.requests, state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
-		listing: listing{seen: o.seen},
+		unlisted: o.unlisted, listing: listing{seen: o.seen},
 	}
 }
 
@@ -196,8 +197,12 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if !pp.cutoff.IsZero() {
 		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
 	}
-	if seen := pp.lastListing().seen; seen > 0 {
-		req.Header.Set(seenHeader, strconv.FormatInt(seen, 10))
+	known := pp.lastListing()
+	if known.seen > 0 {
+		req.Header.Set(seenHeader, strconv.FormatInt(known.seen, 10))
+	}
+	if pp.unlisted.number > 0 && !known.hasResponded {
+		req.Header.Set(unlistedHeader, pp.unlisted.String())
 	}
 	if pp.isEnded {
 		req.Header.Set(endedHeader, "1")

@@ -12,7 +12,10 @@ import (
 	"weir/proxy/moment"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/remux"
+	"weir/splitter/mp4"
 )
 
 // A packager that fails hands no window over. Its stand-in starts a new playlist from its own history, where the old
@@ -20,14 +23,17 @@ import (
 // nothing since its stall, so its players can follow the stand-in's playlist as it is.
 
 const (
-	// openHeader, in a response to a peer, has the ages of the two times of hls.Muxer.OpenSegment, as Go durations. It
-	// is left out while players load parts, since they have nearly all frames. Older edges neither send nor read it.
+	// openHeader, in a response to a peer, has the ages of the two times of hls.OpenSegment as Go durations, and then its
+	// position. It is left out while players load parts, since they have nearly all frames. Older edges neither send
+	// nor read it.
 	openHeader = "Weir-Open-Segment"
+	// unlistedHeader, in a request, has the sender's handoverState.unlisted. Older edges ignore it.
+	unlistedHeader = "Weir-Unlisted"
 	// seenHeader has the sender's handoverState.seen. Unlike the number in continuityHeader, it is never that of a
 	// playlist that has not appeared. Older edges ignore it.
 	seenHeader = "Weir-Seen"
 
-	// gridInterval is that of hls.Muxer.OpenSegment.
+	// gridInterval is that of hls.OpenSegment.
 	gridInterval = 2 * time.Second
 	// keyframeMargin allows for the difference between the arrival times of a keyframe at two edges.
 	keyframeMargin = 200 * time.Millisecond
@@ -42,22 +48,46 @@ const (
 	dateTolerance = 500 * time.Millisecond
 )
 
+// A position is the media sequence number and the first timestamp of a segment. The zero value is unknown.
+type position struct {
+	number int64
+	start  time.Duration
+}
+
+func (p position) String() string { return fmt.Sprint(p.number, " ", p.start) }
+
+func parsePosition(text string) position {
+	first, second, _ := strings.Cut(text, " ")
+	number, err := strconv.ParseUint(first, 10, 53) // far below an overflow of the media sequence
+	if err != nil {
+		return position{}
+	}
+	start, err := time.ParseDuration(second)
+	if err != nil || start < 0 {
+		return position{}
+	}
+	return position{int64(number), start}
+}
+
 // A listing is what the responses of a packaging edge have said about its playlist.
 type listing struct {
 	hasResponded bool
 	seen         int64     // see handoverState
-	start, due   time.Time // see hls.Muxer.OpenSegment; zero if unknown
+	start, due   time.Time // see hls.OpenSegment; zero if unknown
+	open         position
 }
 
 func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
 	*l = listing{hasResponded: true, seen: max(l.seen, state.Number)}
-	first, second, _ := strings.Cut(h.Get(openHeader), " ")
+	first, rest, _ := strings.Cut(h.Get(openHeader), " ")
+	second, rest, _ := strings.Cut(rest, " ")
 	start, err := time.ParseDuration(first)
 	if err != nil {
 		return
 	}
 	if due, err := time.ParseDuration(second); err == nil {
 		l.start, l.due = now.Add(-max(start, 0)), now.Add(-due)
+		l.open = parsePosition(rest)
 	}
 }
 
@@ -82,6 +112,14 @@ func (l listing) end(lastFrame, lastKey time.Time) time.Time {
 	return end.Add(-margin)
 }
 
+// unlisted returns the position of the open segment if the edge cannot have completed it; see end.
+func (l listing) unlisted(lastFrame, lastKey time.Time) position {
+	if l.end(lastFrame, lastKey).After(l.start) {
+		return position{}
+	}
+	return l.open
+}
+
 func parseSeen(h http.Header) int64 {
 	n, err := strconv.ParseUint(h.Get(seenHeader), 10, 53) // far below an overflow of the media sequence
 	if err != nil {
@@ -103,9 +141,10 @@ func (o *feedOutput) describeOpenSegment(h http.Header) {
 		return
 	}
 	for _, muxer := range local.muxers() {
-		if start, due := muxer.OpenSegment(); !start.IsZero() && muxer.Name() != hls.AudioMember {
+		if open := muxer.OpenSegment(); !open.OpenedAt.IsZero() && muxer.Name() != hls.AudioMember {
 			age := func(t time.Time) time.Duration { return time.Since(t).Truncate(time.Millisecond) }
-			h.Set(openHeader, fmt.Sprint(age(start), " ", age(due)))
+			at := position{open.Number, open.Start}
+			h.Set(openHeader, fmt.Sprint(age(open.OpenedAt), " ", age(open.DueAt), " ", at))
 			return
 		}
 	}
@@ -142,12 +181,38 @@ func (o *feedOutput) cutOffBackend() {
 	hasServed := l.hasResponded || ((*m).edge() == "" && !isStarting(*m))
 	if hasServed || !o.hasWaitingPlayers(time.Now()) { // otherwise the cutoff of its predecessor holds
 		o.advanceCutoff(l.end(o.lastFlush, o.lastKey))
+		o.unlisted = l.unlisted(o.lastFlush, o.lastKey)
 	}
 }
 
 // hasWaitingPlayers reports whether another packager has served the stream until just now. o.mu must be held.
 func (o *feedOutput) hasWaitingPlayers(now time.Time) bool {
 	return now.Sub(o.cutoff) < takeoverTimeout
+}
+
+// canReplaceOpen reports whether a new muxer for waiting players, with the given state, can start with the segment that
+// the failed packager had open. A recording needs a discontinuity wherever its edge changes. o.mu must be held.
+func (o *feedOutput) canReplaceOpen(state hls.PlaylistContinuity) bool {
+	isNext := o.unlisted.number > 0 && state.Number == o.unlisted.number+1 && o.seen <= state.Number
+	return isNext && state.Breaks > 0 && !o.feed.IsTimeshifted()
+}
+
+// A cutPackager drops the frames before a cutoff ahead of the packager, whose first fragment is then the first one of
+// the playlist.
+type cutPackager struct {
+	*mp4.Packager
+	video, others remux.Cutoff
+}
+
+// WriteFrame implements frames.Sink.
+func (p *cutPackager) WriteFrame(f *media.Frame) {
+	cutoff := &p.others
+	if f.Video != nil {
+		cutoff = &p.video
+	}
+	if !cutoff.Drops(f.PTS, time.Second) { // not all frames have a duration
+		p.Packager.WriteFrame(f)
+	}
 }
 
 // A keptHistory is a position at the start of a flow's history. The flow itself drops that when it loses its source,
@@ -190,7 +255,7 @@ func (o *feedOutput) keepHistory(now time.Time) {
 // takeover is the part of a feedOutput that says how its backend has come about. feedOutput.mu guards it.
 type takeover struct {
 	startedAt   time.Time
-	firstNumber int64  // the lowest media sequence number of a new playlist; otherwise 0
+	firstNumber int64  // the highest PlaylistContinuity.Number of a window that a new playlist follows; otherwise 0
 	failedRank  uint64 // of the edge for which the backend stands in, until it has a playlist; otherwise 0
 	// awaitsMedia is set while a stand-in has only history. If the only encoder is connected to the failed edge, that
 	// lasts until the edge returns, which then continues its own playlist.

@@ -135,6 +135,39 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 	})
 }
 
+func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
+	f := func(name string, last func(*feedOutput), wantsNext bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o, e := newPeerOfPackager(t)
+			last(o)
+			playAll(460, 465, o, e.out)
+			open, before := muxerOf(e.out).OpenSegment(), e.out.continuity()
+			e.hasFailed.Store(true)
+			o.feed.Flow.SourceLost()
+			playAll(465, 700, o)
+			standIn := muxerOf(o)
+			all, _, err := standIn.Segments(t.Context())
+			proxytest.Must(t, err)
+			hasDiscontinuity := o.continuity().Breaks > before.Breaks
+			isNext := all[0].Number == open.Number && (all[0].Start-open.Start).Abs() <= time.Millisecond
+			if isNext != wantsNext || hasDiscontinuity == wantsNext || all[0].Number < open.Number {
+				t.Errorf("%s: %+v follows %+v; discontinuity: %t", name, all[0], open, hasDiscontinuity)
+			}
+			e.hasFailed.Store(false)
+			playAll(700, 850, o)
+			if muxerOf(o) != standIn {
+				t.Errorf("%s: the return of the old packager has started another playlist", name)
+			}
+		})
+	}
+	f("a player has the last playlist", func(o *feedOutput) {
+		<-time.After(playlistTTL)
+		_, err := o.respond(t.Context(), "/"+hls.StandardPlaylist, nil)
+		proxytest.Must(t, err)
+	}, true)
+	f("the packager has listed more since", func(*feedOutput) {}, false)
+}
+
 func TestStandInKeepsTheStream(t *testing.T) {
 	f := func(name string, hasServed, wantsSamePlaylist bool) {
 		synctest.Test(t, func(t *testing.T) {
