@@ -305,13 +305,26 @@ func (e *simEdge) Announce(key string, rank uint64) (withdraw func()) {
 }
 
 // Holders implements proxy.Directory.
-func (e *simEdge) Holders(key string) (all []proxy.Holder) {
+func (e *simEdge) Holders(key string) []proxy.Holder { return e.holders(key, e.reaches) }
+
+var _ proxy.Membership = (*simEdge)(nil)
+
+func (e *simEdge) AllHolders(key string) []proxy.Holder {
+	return e.holders(key, func(o *simEdge) bool { return e.reaches(o) || (o != e && !o.isGone) })
+}
+
+func (*simEdge) LastRank(string) (uint64, bool) { return 0, false }
+func (*simEdge) LastDeparture() time.Time       { return time.Time{} }
+func (*simEdge) CanOwn() bool                   { return true }
+
+// holders returns the claims of the edges that isWanted accepts, the best one first.
+func (e *simEdge) holders(key string, isWanted func(*simEdge) bool) (all []proxy.Holder) {
 	e.c.mu.Lock()
 	defer e.c.mu.Unlock()
 	for _, o := range e.c.edges {
 		for _, c := range o.claims {
 			isVisible := !time.Now().Before(c.from) && time.Now().Before(c.until)
-			if c.key == key && isVisible && e.reaches(o) {
+			if c.key == key && isVisible && isWanted(o) {
 				all = append(all, proxy.Holder{Edge: o.name, Rank: c.rank})
 			}
 		}

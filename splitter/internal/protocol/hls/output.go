@@ -233,7 +233,9 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
 		o.advanceCutoff(now)
 	}
-	opt.HasPlayers = o.hasWaitingPlayers(now)
+	// A packager that has withdrawn its claim is about to offer its window, which a hurried playlist would forestall.
+	isWindowLost := len(previous) > 0 || o.feed.FailedRank() != 0
+	opt.HasPlayers = isWindowLost && o.hasWaitingPlayers(now)
 	opt.ReplacesOpen = opt.HasPlayers && len(previous) == 0 && !isLadder && o.canReplaceOpen(state)
 	if opt.ReplacesOpen {
 		o.firstNumber = state.Number + 1 // sealing completes the old packager's open segment

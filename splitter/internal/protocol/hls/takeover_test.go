@@ -48,10 +48,13 @@ type packagingEdge struct {
 	standInUpstream
 	proxy.Membership
 	drainingEdge
-	hasFailed atomic.Bool
+	hasFailed, hasWithdrawn atomic.Bool
 }
 
 func (e *packagingEdge) AllHolders(string) []proxy.Holder {
+	if e.hasWithdrawn.Load() {
+		return nil
+	}
 	return []proxy.Holder{{Edge: "b", Rank: 100}}
 }
 
@@ -135,11 +138,29 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 	})
 }
 
+// The claim of an edge that drains can end before it offers its window.
+func TestSuccessorWaitsForTheWindowOfADrain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		before, _ := frameRange(t, e.out)
+		e.hasWithdrawn.Store(true)
+		playAll(460, 470, o, e.out)
+		if !isStarting(*o.current.Load()) {
+			t.Fatal("the successor has published a playlist of its own")
+		}
+		o.acceptOffer(t.Context(), "b")
+		playAll(470, 500, o)
+		if first, _ := frameRange(t, o); first != before {
+			t.Errorf("the playlist starts at frame %d, and the old one at %d", first, before)
+		}
+	})
+}
+
 func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
-	f := func(name string, last func(*feedOutput), wantsNext bool) {
+	f := func(name string, last func(*testing.T, *feedOutput), wantsNext bool) {
 		synctest.Test(t, func(t *testing.T) {
 			o, e := newPeerOfPackager(t)
-			last(o)
+			last(t, o)
 			playAll(460, 465, o, e.out)
 			open, before := muxerOf(e.out).OpenSegment(), e.out.continuity()
 			e.hasFailed.Store(true)
@@ -160,12 +181,12 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 			}
 		})
 	}
-	f("a player has the last playlist", func(o *feedOutput) {
+	f("a player has the last playlist", func(t *testing.T, o *feedOutput) {
 		<-time.After(playlistTTL)
 		_, err := o.respond(t.Context(), "/"+hls.StandardPlaylist, nil)
 		proxytest.Must(t, err)
 	}, true)
-	f("the packager has listed more since", func(*feedOutput) {}, false)
+	f("the packager has listed more since", func(*testing.T, *feedOutput) {}, false)
 }
 
 func TestStandInKeepsTheStream(t *testing.T) {
