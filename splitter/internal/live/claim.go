@@ -15,8 +15,12 @@ import (
 // pull of a stream thus outranks its duplicates, and stays where it is when the path gets a new owner. A claim lasts
 // through reconnects.
 //
-// An edge that stands in for one that does not respond takes a rank just below that edge's. If that edge returns, it is
-// the one with the duplicate, whatever its release, and the stream stays where it is.
+// An edge that has stood in for StandInDelay for one that does not respond takes a rank just below that edge's. If that
+// edge returns, it is the one with the duplicate, whatever its release, and the stream stays where it is.
+
+// StandInDelay lets an edge that has only paused keep its streams, because some players stall at any change of the
+// packager. With the second that it takes to exclude an edge, and segments of 2 s, HLS players wait for under 5 s.
+const StandInDelay = 1300 * time.Millisecond
 
 // leavingRank is added to the rank of a claim whose edge is shutting down.
 const leavingRank = 1 << 62
@@ -43,8 +47,8 @@ func (f *Feed) updateClaim() {
 		rank = 0
 	case f.state == Up && (rank == 0 || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
-		if failed := f.FailedRank(); failed > 1 && !f.origin.IsInput { // for inputs, see Outrank
-			rank = min(rank, failed-1)
+		if f.FailedRank() != 0 && !f.origin.IsInput { // for inputs, see Outrank
+			time.AfterFunc(StandInDelay, func() { f.Outrank(f.FailedRank()) })
 		}
 	}
 	isGivenUp := old.isGivenUp && f.state == Away

@@ -52,6 +52,7 @@ type feedOutput struct {
 	requests     sync.WaitGroup // requests to peers
 	recorder     *recorder      // of the current backend, if the feed is time-shifted and packaged here
 	history      keptHistory
+	lateFlush    *time.Timer // see flushAfter
 	handoverState
 	takeover
 
@@ -263,19 +264,24 @@ func (o *feedOutput) Flush(flow.DatagramBatch) (more bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	now := time.Now()
-	if m := o.current.Load(); m != nil && o.awaitsMedia {
-		o.followPackager(*m, now) // the frames may come from the old packager, which then keeps the stream
-	}
-	if m := o.current.Load(); m != nil {
-		o.work(*m, now)
-		o.followPackager(*m, now)
-	}
+	o.advance(now)
 	o.noteArrival(now)
 	if o.member != nil && now.Sub(o.lastSweep) > time.Second {
 		o.lastSweep = now
 		o.sweep(now)
 	}
 	return false
+}
+
+// advance lets the backend process new frames, and replaces it if another edge should package. o.mu must be held.
+func (o *feedOutput) advance(now time.Time) {
+	if m := o.current.Load(); m != nil && o.failedRank != 0 {
+		o.followPackager(*m, now) // the old packager may be back, and then keeps the stream
+	}
+	if m := o.current.Load(); m != nil {
+		o.work(*m, now)
+		o.followPackager(*m, now)
+	}
 }
 
 // IsIdle implements flow.IdleReceiver. A ladder is never idle, since it aligns its renditions by their arrival.

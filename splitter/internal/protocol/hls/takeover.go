@@ -13,6 +13,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/mp4"
@@ -267,8 +268,11 @@ func (o *feedOutput) work(m segmentProvider, now time.Time) {
 	if o.awaitsMedia && o.member != nil {
 		o.awaitsMedia = !o.member.Stage.Flow.Arrivals().Any.After(o.startedAt)
 	}
-	mayBeReplaced := o.gossipDelay(now) > 0 && o.current.Load() != nil // a new ladder must open its renditions
-	if o.awaitsMedia || mayBeReplaced {
+	if o.awaitsMedia {
+		return
+	}
+	if delay := o.publishDelay(now); delay > 0 {
+		o.flushAfter(delay)
 		return
 	}
 	m.work()
@@ -276,6 +280,36 @@ func (o *feedOutput) work(m segmentProvider, now time.Time) {
 		o.feed.Outrank(o.failedRank)
 		o.failedRank = 0
 	}
+}
+
+// publishDelay returns for how much longer the backend must publish nothing. o.mu must be held.
+func (o *feedOutput) publishDelay(now time.Time) time.Duration {
+	delay := o.gossipDelay(now)
+	if o.failedRank == 0 || ladder.Has(o.feed) { // a ladder takes longer anyway
+		return delay
+	}
+	if self, _ := o.feed.Claim(); self.Rank < o.failedRank { // its pull has waited for as long
+		return delay
+	}
+	return max(delay, o.startedAt.Add(live.StandInDelay).Sub(now))
+}
+
+// flushAfter makes up for a flush that has had no effect. There may be no other: a ladder gets none until it has joined
+// its renditions. o.mu must be held.
+func (o *feedOutput) flushAfter(delay time.Duration) {
+	if o.lateFlush == nil {
+		o.lateFlush = time.AfterFunc(delay, o.resume)
+		return
+	}
+	o.lateFlush.Reset(delay)
+}
+
+// resume is Flush without new frames.
+func (o *feedOutput) resume() {
+	defer proxy.Recover(o.feed.Log, proxy.ScopePackager, o.Abort)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.advance(time.Now())
 }
 
 // isOutdated reports whether a window has ended before this edge's playlist began, so that its players can follow that
