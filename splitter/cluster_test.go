@@ -232,31 +232,36 @@ func TestShutdownHandsOverToIdleEdge(t *testing.T) {
 	}
 }
 
-// While the edge with the pull is unreachable for two seconds, another one pulls and packages too. Its players go on
-// with new playlists.
+// While the edge with the pull is unreachable, another one pulls too. Players notice nothing unless that lasts for long
+// enough for it to publish its own playlist.
 func TestDuplicatePullMergesAfterStall(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		c := newSimCluster(t, 0)
-		viewers := []*edgetest.Watcher{}
-		edges := []*simEdge{c.add("a"), c.add("b"), c.add("holder")}
-		for _, e := range edges {
-			viewers = append(viewers, e.watch(t, "/cam"))
-		}
-		player, stop := c.startPlayer(edges[0])
-		defer stop()
-		c.settle("start", time.Now(), player)
-		player.maySkip.Store(true)
-		edges[2].cutOff(true)
-		time.Sleep(2 * time.Second)
-		if from := edges[1].feedStatus("/cam").Origin; from != "camera" {
-			t.Errorf("during the stall, the next owner pulls from %q", from)
-		}
-		edges[2].cutOff(false)
-		c.settle("stall", time.Now(), player)
-		for _, w := range viewers {
-			checkPlaysOn(t, w, 1500*time.Millisecond)
-		}
-	})
+	for stall, isSeamless := range map[time.Duration]bool{1200 * time.Millisecond: true, 3 * time.Second: false} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newSimCluster(t, 0)
+			viewers := []*edgetest.Watcher{}
+			edges := []*simEdge{c.add("a"), c.add("b"), c.add("holder")}
+			for _, e := range edges {
+				viewers = append(viewers, e.watch(t, "/cam"))
+			}
+			player, stop := c.startPlayer(nil)
+			defer stop()
+			c.settle("start", time.Now(), player)
+			if !isSeamless {
+				player.only.Store(edges[0])
+				player.maySkip.Store(true)
+			}
+			edges[2].cutOff(true)
+			time.Sleep(stall)
+			if from := edges[1].feedStatus("/cam").Origin; from != "camera" {
+				t.Errorf("during the stall, the next owner pulls from %q", from)
+			}
+			edges[2].cutOff(false)
+			c.settle("stall", time.Now(), player)
+			for _, w := range viewers {
+				checkPlaysOn(t, w, 1500*time.Millisecond)
+			}
+		})
+	}
 }
 
 // Both sides of a partition package the stream. Afterward all players get one playlist with higher numbers, and the

@@ -80,11 +80,10 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	}
 	all := m.startup[first:]
 	firstCut, edge := m.gridCuts(all)
+	hurried := m.hurriedCut(all)
 	switch open := totalDuration(all[edge:]); {
-	case m.opt.HasPlayers && m.earliestCut(all) > 0:
-		if edge == 0 {
-			edge = m.earliestCut(all)
-		}
+	case hurried > 0:
+		edge = hurried
 	case m.canStart(totalDuration(all[firstCut:edge]), open) && !m.opt.IsRecorded: // a recording omits no frame
 		all, edge = all[firstCut:], edge-firstCut
 	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
@@ -97,27 +96,35 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	m.startWith(all, edge)
 }
 
-// earliestCut returns the index of the first keyframe at which a segment that starts with fs[0] can end, or 0. The
-// muxers of a ladder must make the same cuts, so they keep to the grid. A GOP that an outage has cut short is no basis
-// for the target durations.
-func (m *Muxer) earliestCut(fs []*mp4.Fragment) int {
-	if m.ladder != nil {
-		_, last := m.gridCuts(fs)
-		return last
+// hurriedCut returns the index of the keyframe at which the first playlist for Options.HasPlayers can end, or 0. It
+// prefers the grid, and the muxers of a ladder keep to that, since they must make the same cuts.
+//
+// hls.js takes a playlist for expired once it has not advanced for its length plus an average segment, and then no
+// longer skips the media that was lost before it. The next segment takes up to 1.25 target durations, and a reload
+// half of one.
+func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (cut int) {
+	if !m.opt.HasPlayers || m.continuity.Part == 0 { // a GOP that an outage has cut short is no basis for targets
+		return 0
 	}
-	hasTargets := m.continuity.Part > 0
+	minLifetime := time.Duration(m.continuity.Segment) * time.Second * 15 / 8
+	cell, _ := m.cellOf(fs[0])
+	length, segments := time.Duration(0), time.Duration(1)
 	for i, f := range fs {
-		if i == 0 || !f.Key {
-			continue
+		if i > 0 && f.Key {
+			next, _ := m.cellOf(f)
+			endsSegment := next != cell || f.Away
+			mayCut := next != cell || (m.ladder == nil && (f.Away || cut == 0))
+			if mayCut && length+length/segments >= minLifetime {
+				cut = i
+			}
+			if endsSegment {
+				cell = next
+				segments++
+			}
 		}
-		if f.Away && hasTargets {
-			return i
-		}
-		if !f.Away && totalDuration(fs[:i]) >= minGridDuration {
-			return i
-		}
+		length += f.Lasts
 	}
-	return 0
+	return cut
 }
 
 // isReadyForNewPlayers reports whether a playlist is as long as a first one without Options.HasPlayers.

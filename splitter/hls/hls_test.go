@@ -176,6 +176,26 @@ func TestShortStart(t *testing.T) {
 	}
 }
 
+// Running players get the first segment at once, unless hls.js would take it for expired before the next one.
+func TestStartForWaitingPlayers(t *testing.T) {
+	t.Parallel()
+	f := func(gop, frames int, wantsPlaylist bool) {
+		t.Helper()
+		m := newTestMuxer(Options{HasPlayers: true, Terms: PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2}})
+		m.Add(newFragmentSource(40*time.Millisecond, gop).next(frames)...)
+		s := m.current.Load()
+		if hasPlaylist := s.segments != nil; hasPlaylist != wantsPlaylist {
+			t.Fatalf("%d frames with a GOP of %d: has a playlist %t", frames, gop, hasPlaylist)
+		}
+		if wantsPlaylist && m.isReadyForNewPlayers(s) {
+			t.Errorf("%d frames with a GOP of %d: new players start with one segment", frames, gop)
+		}
+	}
+	f(25, 26, false)
+	f(25, 51, true)
+	f(50, 51, true)
+}
+
 // A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.
 func TestBlockingReload(t *testing.T) {
 	t.Parallel()

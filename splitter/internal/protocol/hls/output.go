@@ -223,8 +223,9 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		}
 		return o.newLocalSegmentProvider(opt, previous)
 	}
-	if self, _ := o.feed.Claim(); o.feed.FailedRank() <= self.Rank { // a pull has outranked that edge already
-		o.failedRank = o.feed.FailedRank()
+	failed := o.feed.FailedRank()
+	if !o.outranks(failed) {
+		o.failedRank = failed
 	}
 	if len(previous) == 1 && isLadder == (previous[0].Ladder() != nil) && continuityOf(previous[0]).Number >= o.seen {
 		return start(previous[0])
@@ -235,7 +236,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		o.advanceCutoff(now)
 	}
 	// A packager that has withdrawn its claim is about to offer its window, which a hurried playlist would forestall.
-	isWindowLost := len(previous) > 0 || o.feed.FailedRank() != 0
+	isWindowLost := len(previous) > 0 || failed != 0
 	opt.HasPlayers = isWindowLost && o.hasWaitingPlayers(now)
 	opt.ReplacesOpen = opt.HasPlayers && len(previous) == 0 && !isLadder && o.canReplaceOpen(state)
 	if opt.ReplacesOpen {

@@ -288,10 +288,16 @@ func (o *feedOutput) publishDelay(now time.Time) time.Duration {
 	if o.failedRank == 0 || ladder.Has(o.feed) { // a ladder takes longer anyway
 		return delay
 	}
-	if self, _ := o.feed.Claim(); self.Rank < o.failedRank { // its pull has waited for as long
+	if o.outranks(o.failedRank) { // its pull has waited for as long
 		return delay
 	}
 	return max(delay, o.startedAt.Add(live.StandInDelay).Sub(now))
+}
+
+// outranks reports whether the feed has a claim that precedes one with the given rank.
+func (o *feedOutput) outranks(rank uint64) bool {
+	self, claims := o.feed.Claim()
+	return claims && self.Rank < rank
 }
 
 // flushAfter makes up for a flush that has had no effect. There may be no other: a ladder gets none until it has joined

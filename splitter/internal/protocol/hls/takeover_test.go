@@ -120,21 +120,36 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 		_, listed := frameRange(t, e.out)
 		e.hasFailed.Store(true)
 		o.feed.Flow.SourceLost()
-		playAll(460, 470, o)
+		playAll(460, 520, o)
+		if !isStarting(*o.current.Load()) {
+			t.Fatal("the other edge has had no time to return")
+		}
+		playAll(520, 530, o)
 		if isStarting(*o.current.Load()) {
 			t.Fatal("running players have no playlist")
 		}
 		if first, _ := frameRange(t, o); first < listed-5 || first > listed+10 {
 			t.Errorf("the playlist starts at frame %d, and the old one ends at %d", first, listed)
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
-		defer cancel()
-		if _, err := o.respond(ctx, indexName, nil); err == nil {
-			t.Error("a new player starts with one short segment")
-		}
-		playAll(470, 650, o)
-		_, err := o.respond(t.Context(), indexName, nil)
+	})
+}
+
+// A ladder gets no flush before it has joined its renditions.
+func TestFlushAfterAStallIsMadeUpFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newRadio(t, standInUpstream{Upstream: proxytest.Env(t).Upstream, standIn: newRadio(t, nil, 0)}, 0)
+		o.cfg.stalls = &stallDetector{}
+		_, err := o.ensureBackend()
 		proxytest.Must(t, err)
+		o.cfg.stalls.resumedAt.Store(time.Now().Add(6 * time.Second)) // when the last frame has arrived
+		playAll(0, 300, o)
+		if !isStarting(*o.current.Load()) {
+			t.Fatal("it has published before it has read its gossip")
+		}
+		<-time.After(resumeDelay + time.Millisecond)
+		if isStarting(*o.current.Load()) {
+			t.Error("it has no playlist")
+		}
 	})
 }
 
