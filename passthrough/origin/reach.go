@@ -17,11 +17,12 @@ import (
 //
 //  1. The edge has had no answer for silenceDelay, and its own check gets none. It announces the silence.
 //  2. Each other edge checks the pool once. One that gets an answer is a witness, and announces that.
-//  3. The edge checks again. If that fails too, it announces that it is cut off, and the witnesses acknowledge it.
+//  3. The edge checks again. If that fails too, it announces that it is cut off.
+//  4. The witnesses check again, and acknowledge that if they get an answer. If none does, the edge starts over.
 //
-// Each check begins after the previous step, so origins that fail or return for all edges cut off none. The witnesses
-// that have acknowledged are the edge's stand-ins. They no longer send it requests, so none can loop. Any answer from
-// the pool ends all of this.
+// Each check begins after the previous step, so origins that fail, return or flap for all edges cut off none. Those
+// edges that have acknowledged are the stand-ins. They no longer send the edge requests, so none can loop. Any answer
+// from the pool ends all of this.
 
 const (
 	// silenceDelay is how long a request or a health check waits before the edge suspects its route.
@@ -120,24 +121,33 @@ func (j *reachJudge) judge(ctx context.Context, pool poolKey, since time.Time) {
 			return
 		}
 		j.announce(key, rank)
-		awaitsVerdict := rank&cutOffBit == 0 && len(j.witnesses(pool.id, j.directory.Self(), rank)) > 0
+		isWitnessed := j.isAcknowledged(pool.id, rank&^cutOffBit)
+		if !isWitnessed && !j.isAcknowledged(pool.id, rank) {
+			rank &^= cutOffBit
+		}
+		awaitsVerdict := isWitnessed && rank&cutOffBit == 0
 		if awaitsVerdict && !j.isStarved() && !j.check(ctx, origins, finalCheck) && !j.isStarved() {
 			rank |= cutOffBit
 		}
 	}
 }
 
+// isAcknowledged reports whether an announcement of this edge has a witness.
+func (j *reachJudge) isAcknowledged(pool string, rank silenceRank) bool {
+	return len(j.witnesses(pool, j.directory.Self(), rank)) > 0
+}
+
 func (j *reachJudge) isStarved() bool { return j.opts.IsStarved != nil && j.opts.IsStarved() }
 
-// A testimony is what a witness has found out about one silence of another edge.
+// A testimony is what a witness has found out since one announcement of another edge.
 type testimony struct {
-	since     time.Time // identifies the silence
-	checkedAt time.Time // the end of the last check; zero before the first
+	rank      silenceRank // of the announcement
+	checkedAt time.Time   // the end of the last check; zero before the first
 	hasAnswer bool
 }
 
-// bearWitness performs step 2 for the other edges. After a check without an answer, it repeats that only when a request
-// or a health check has had one.
+// bearWitness performs steps 2 and 4 for the other edges. After a check without an answer, it repeats that only when a
+// request or a health check has had one.
 func (j *reachJudge) bearWitness(ctx context.Context, pool poolKey) {
 	var previous map[string]testimony // by edge
 	for {
@@ -169,11 +179,14 @@ func (j *reachJudge) testify(
 	check := sync.OnceValue(func() bool { return j.check(ctx, origins, witnessCheck) })
 	for _, h := range silent {
 		rank, t := silenceRank(h.Rank), previous[h.Edge]
-		if !t.since.Equal(rank.since()) {
-			t = testimony{since: rank.since()}
+		if t.rank != rank {
+			t = testimony{rank: rank}
 		}
 		isFirst := t.checkedAt.IsZero()
-		if !t.hasAnswer && (isFirst || origins.lastAnswer().After(t.checkedAt)) {
+		// A later answer would not confirm a verdict: the origins may have been down for all edges at its time.
+		isConfirmed := rank&cutOffBit == 0 || len(j.witnesses(pool.id, h.Edge, rank)) > 0
+		canRepeat := isConfirmed && origins.lastAnswer().After(t.checkedAt)
+		if !t.hasAnswer && (isFirst || canRepeat) {
 			t.hasAnswer = check()
 			t.checkedAt = time.Now()
 		}
@@ -238,7 +251,8 @@ func (b *Balancer) UntilCutOff(ctx context.Context, r optional.Route) (_ context
 // Alerts reports the pools from which this edge is cut off.
 func (b *Balancer) Alerts() (all []alert.Alert) {
 	for _, pool := range b.table.judgedPools() {
-		if rank := b.reach.ownRank(silenceKey(pool.id)); rank&cutOffBit != 0 {
+		rank := b.reach.ownRank(silenceKey(pool.id))
+		if rank&cutOffBit != 0 && b.reach.isAcknowledged(pool.id, rank) {
 			all = append(all, alert.Alert{
 				Kind: alert.EdgeCutOff, Subject: pool.id, Since: rank.since(), NeedsLog: true,
 				Message: fmt.Sprintf("the %s origins for %s answer other edges, but not this one, which now fetches "+

@@ -330,6 +330,17 @@ func TestNothingMovesIfAllEdgesFareAlike(t *testing.T) {
 			c.get(0)
 		}
 	}
+	for up := 100 * time.Millisecond; up < 1500*time.Millisecond; up += 200 * time.Millisecond {
+		situations[fmt.Sprint("a crash loop with ", up, " of uptime")] = func(c *routedCluster) {
+			for i := range 30 {
+				for isDown, d := range []time.Duration{up, 2*time.Second + time.Duration(i)*70*time.Millisecond} {
+					c.origins[0].setDown(isDown == 1)
+					c.origins[1].setDown(isDown == 1)
+					c.wait(d)
+				}
+			}
+		}
+	}
 	for name, situation := range situations {
 		t.Run(name, func(t *testing.T) {
 			withRoutedCluster(t, 2, nil, func(c *routedCluster) {
