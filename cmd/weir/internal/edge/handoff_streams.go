@@ -37,9 +37,6 @@ func (n *Node) addHandoff(env *proxy.Env) {
 	if n.handed.HasPeers && n.Peers != nil {
 		n.Peers.ExpectPeers()
 	}
-	for _, p := range n.older {
-		go p.watchExit() // until either process exits
-	}
 	u := &streamHandoffUpstream{env.Upstream, n.older, n.hasSameSource}
 	env.Upstream, env.Neighbors.OldProcess = u, u
 }
@@ -50,6 +47,20 @@ func (n *Node) hasSameSource(ctx context.Context, p *olderProcess, path string) 
 	}
 	target, ok := callProcess[string](ctx, p, sourceRequest, path)
 	return ok && target == n.reloader.currentTarget(path)
+}
+
+// outlive waits until the older processes exit, or until the deadline. Only this process has the admin port, and
+// a load balancer that checks it would disconnect their viewers. It is on another machine, so an admin
+// port on loopback is not worth a slower stop.
+func (all olderProcesses) outlive(admin net.Addr, deadline time.Time) {
+	if addr, ok := admin.(*net.TCPAddr); !ok || addr.IP.IsLoopback() {
+		return
+	}
+	ctx, cancel := context.WithDeadline(context.Background(), deadline)
+	defer cancel()
+	for _, p := range all {
+		proxy.Wait(ctx, p.exiting)
+	}
 }
 
 func (p *olderProcess) watchExit() {

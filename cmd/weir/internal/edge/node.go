@@ -349,6 +349,9 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	serving, stopServing := context.WithCancel(base)
 	defer stopServing()
 	defer n.store.Close()
+	for _, p := range n.older {
+		go p.watchExit() // until either process exits
+	}
 	defer n.inheritPublishers()()
 	go service.OnHangup(serving, n.handleHangup, n.log)
 	go service.OnSignal(serving, n.handleUpgradeSignal, upgradeSignals...)
@@ -406,12 +409,21 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	if !isGraceful {
 		notice = 0
 		n.Front.SetDrainTimeout(interruptDrainTimeout)
-	} else if n.splitter != nil {
-		parts.DuringNotice = func() { n.splitter.Leave(base) }
-		n.splitter.SetDrainDeadline(time.Now().Add(notice + n.drainTimeout))
+	} else {
+		n.prepareDrain(base, parts)
 	}
 	defer n.saveThumbnails()
 	return errors.Join(err, parts.Shutdown(notice, signals))
+}
+
+// prepareDrain sets up what a graceful shutdown does besides stopping the parts.
+func (n *Node) prepareDrain(ctx context.Context, parts *service.Group) {
+	deadline := time.Now().Add(n.drainNotice + n.drainTimeout)
+	parts.BeforeAdminStops = func() { n.older.outlive(n.Admin.Addr(), deadline) }
+	if n.splitter != nil {
+		parts.DuringNotice = func() { n.splitter.Leave(ctx) }
+		n.splitter.SetDrainDeadline(deadline)
+	}
 }
 
 // listLoadTimeout is how long a start or a reload waits for channel lists. Slower ones load in the background.

@@ -23,6 +23,8 @@ import (
 type Group struct {
 	// DuringNotice, if set, runs when Shutdown has drained the parts. The notice lasts at least until it returns.
 	DuringNotice func()
+	// BeforeAdminStops, if set, runs when Stop has stopped all parts but the admin API.
+	BeforeAdminStops func()
 
 	log    *zap.Logger
 	parts  []*runningComponent // in start order
@@ -94,7 +96,10 @@ func (g *Group) StopPart(name string) {
 // Stop stops the parts in reverse start order, each after the one before has returned.
 func (g *Group) Stop() error {
 	var errs []error
-	for _, p := range slices.Backward(g.parts) {
+	for i, p := range slices.Backward(g.parts) {
+		if i == 0 && g.BeforeAdminStops != nil {
+			g.BeforeAdminStops()
+		}
 		p.cancel()
 		errs = append(errs, <-p.done)
 	}
