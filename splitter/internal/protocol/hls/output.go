@@ -1,6 +1,7 @@
 package hls
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -32,11 +33,12 @@ type feedOutput struct {
 	cancel context.CancelFunc
 	ended  *endedStream // may be read once ctx is done
 
-	replacements   atomic.Uint64 // changes when a failed request is worth repeating
-	isTransferring atomic.Bool   // transfers is not empty
-	target         atomic.Int64  // the target duration at the last sweep
-	hasRetired     atomic.Bool   // retired is not empty
-	lastPart       moment.Time   // the last request for a part
+	replacements   atomic.Uint64            // changes when a failed request is worth repeating
+	isTransferring atomic.Bool              // transfers is not empty
+	target         atomic.Int64             // the target duration at the last sweep
+	hasRetired     atomic.Bool              // retired is not empty
+	lastPart       moment.Time              // the last request for a part
+	leftover       atomic.Pointer[leftover] // of the last peer; may be nil
 
 	mu           sync.Mutex
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
@@ -120,9 +122,9 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 	} else if isPlaylist(name) {
 		o.awaitGossip(ctx)
 	}
-	for {
+	for began := time.Now(); ; {
 		replacements := o.replacements.Load()
-		if a := o.retiredFile(name); a != nil {
+		if a := cmp.Or(o.retiredFile(name), o.leftoverFile(name, query, began)); a != nil {
 			return a, nil
 		}
 		if !o.awaitTransfers(ctx) {
@@ -144,6 +146,9 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 			return a, err
 		}
 		o.dropBackend(m, errors.Is(err, errPeerUnsupported))
+		if a := o.leftoverFile(name, query, began); a != nil {
+			return a, nil
+		}
 		if !o.feed.WaitReconnected(ctx) {
 			return nil, hls.ErrTimeout
 		}
@@ -301,6 +306,7 @@ func (o *feedOutput) sweep(now time.Time) {
 	o.expireRetired(now)
 	o.recent.sweep(now)
 	o.keepHistory(now)
+	o.expireLeftover(now)
 	target := time.Duration(o.continuity().Segment) * time.Second
 	timeout := playerTimeout + 2*target
 	if o.feed.IsInTheWay() {
@@ -404,6 +410,7 @@ func (o *feedOutput) stop() {
 	o.closeBackend()
 	o.recent.sweep(time.Now().Add(recentFileTTL))
 	o.history.release()
+	o.leftover.Store(nil)
 	o.retired = nil
 	o.hasRetired.Store(false)
 	if o.member != nil {

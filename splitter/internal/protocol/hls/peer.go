@@ -40,10 +40,12 @@ type peerSegmentProvider struct {
 
 	reading atomic.Int64 // bytes reserved for the responses that are being read
 
-	mu        sync.Mutex
-	state     hls.PlaylistContinuity
-	listing   listing
-	responses map[string]*peerResponse // by name and query
+	mu          sync.Mutex
+	state       hls.PlaylistContinuity
+	listing     listing
+	playlist    *hls.Response            // the last hls.StandardPlaylist
+	playlistEnd int64                    // the number of the segment that it does not list yet, or 0
+	responses   map[string]*peerResponse // by name and query
 }
 
 // A peerResponse is a pending or cached response from the packaging edge.
@@ -226,6 +228,7 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if res.StatusCode == http.StatusOK {
 		pp.listing.update(res.Header, state, time.Now())
 	}
+	open := pp.listing.open
 	pp.mu.Unlock()
 	if err := peerError(res); err != nil {
 		return nil, err
@@ -234,9 +237,15 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if err != nil {
 		return nil, err
 	}
-	return &hls.Response{
+	a := &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
-	}, nil
+	}
+	if name == standardName {
+		pp.mu.Lock()
+		defer pp.mu.Unlock()
+		pp.playlist, pp.playlistEnd = a, open.number
+	}
+	return a, nil
 }
 
 func newPeerRequest(ctx context.Context, u *url.URL, state hls.PlaylistContinuity) *http.Request {

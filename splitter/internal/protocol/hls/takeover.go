@@ -184,6 +184,9 @@ func (o *feedOutput) cutOffBackend() {
 		o.advanceCutoff(l.end(o.lastFlush, o.lastKey))
 		o.unlisted = l.unlisted(o.lastFlush, o.lastKey)
 	}
+	if l.hasResponded {
+		o.keepLeftover((*m).(*peerSegmentProvider))
+	}
 }
 
 // hasWaitingPlayers reports whether another packager has served the stream until just now. o.mu must be held.

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -130,6 +131,31 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 		}
 		if first, _ := frameRange(t, o); first < listed-5 || first > listed+10 {
 			t.Errorf("the playlist starts at frame %d, and the old one ends at %d", first, listed)
+		}
+	})
+}
+
+func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		playAll(460, 475, o, e.out)
+		get := func(name string) string {
+			a, err := o.respond(t.Context(), name, nil)
+			proxytest.Must(t, err)
+			return string(bytes.Join(a.Pieces, nil))
+		}
+		last := get(standardName)
+		name := "/" + last[strings.LastIndex(last, hls.Prefix):len(last)-1]
+		segment := get(name)
+		e.hasFailed.Store(true)
+		o.feed.Flow.SourceLost()
+		playAll(475, 490, o)
+		if get(standardName) != last || get(name) != segment {
+			t.Error("a player that reloads late misses the last segment")
+		}
+		playAll(490, 650, o)
+		if strings.Contains(get(standardName), name[1:]) {
+			t.Error("the old playlist is still served")
 		}
 	})
 }
