@@ -1,6 +1,7 @@
 package hls
 
 import (
+	"bytes"
 	"net/url"
 	"time"
 
@@ -18,6 +19,32 @@ type leftover struct {
 	peer     *peerSegmentProvider
 	playlist *hls.Response // nil unless the peer cannot have had a newer one
 	until    time.Time     // later requests do not get the playlist
+}
+
+// follow reloads the playlist as soon as the peer's open segment is complete, so that the leftover is the last one,
+// however rarely players reload. lastKey is zero without video.
+func (pp *peerSegmentProvider) follow(lastFrame, lastKey time.Time) {
+	pp.mu.Lock()
+	l, end := pp.listing, pp.playlistEnd
+	pp.mu.Unlock()
+	isFollowed := end > 0 && l.open.number > 0
+	if isFollowed && l.unlisted(lastFrame, lastKey).number != end {
+		pp.request(standardName, "", nil) // at most once per playlistTTL
+	}
+}
+
+// notePlaylist keeps a playlist that ends before the given segment. If that has advanced, it fetches its last segment,
+// which players are about to request.
+func (pp *peerSegmentProvider) notePlaylist(a *hls.Response, end int64) {
+	pp.mu.Lock()
+	hasAdvanced := end == pp.playlistEnd+1
+	pp.playlist, pp.playlistEnd = a, end
+	pp.mu.Unlock()
+	text := bytes.TrimSpace(a.Pieces[0])
+	uri, _, _ := bytes.Cut(text[bytes.LastIndexByte(text, '\n')+1:], []byte("?"))
+	if hasAdvanced && bytes.HasPrefix(uri, []byte(hls.Prefix)) {
+		pp.request("/"+string(uri), "", nil)
+	}
 }
 
 // keepLeftover is called after cutOffBackend has closed the listing of a peer. o.mu must be held.

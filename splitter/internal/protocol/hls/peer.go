@@ -241,9 +241,7 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
 	}
 	if name == standardName {
-		pp.mu.Lock()
-		defer pp.mu.Unlock()
-		pp.playlist, pp.playlistEnd = a, open.number
+		pp.notePlaylist(a, open.number)
 	}
 	return a, nil
 }

@@ -167,8 +167,13 @@ func (o *feedOutput) noteArrival(now time.Time) {
 		return
 	}
 	o.lastFlush = now
-	if m := o.current.Load(); m != nil && (*m).edge() != "" && o.member != nil {
+	m := o.current.Load()
+	if m == nil || o.member == nil {
+		return
+	}
+	if peer, ok := (*m).(*peerSegmentProvider); ok {
 		o.lastKey = o.member.Stage.Flow.Arrivals().Keyframe
+		peer.follow(now, o.lastKey)
 	}
 }
 

@@ -227,7 +227,14 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 		_, err := o.respond(t.Context(), "/"+hls.StandardPlaylist, nil)
 		proxytest.Must(t, err)
 	}, true)
-	f("the packager has listed more since", func(*testing.T, *feedOutput) {}, false)
+	f("no player has reloaded since the last segment", func(*testing.T, *feedOutput) {}, true)
+	f("the packager has listed more than it has sent", func(_ *testing.T, o *feedOutput) {
+		peer := (*o.current.Load()).(*peerSegmentProvider)
+		peer.mu.Lock()
+		defer peer.mu.Unlock()
+		peer.playlistEnd = 0 // stops follow
+		peer.listing.start, peer.listing.due = peer.listing.start.Add(-gridInterval), peer.listing.due.Add(-gridInterval)
+	}, false)
 }
 
 func TestStandInKeepsTheStream(t *testing.T) {
