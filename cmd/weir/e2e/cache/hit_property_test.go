@@ -14,18 +14,19 @@ import (
 	"net/http"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/manifest"
+	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/proxytest/edgetest"
 )
 
 const (
@@ -41,12 +42,31 @@ type hitWay struct {
 	isOneShot     bool // each request has a connection of its own, and so goes to net/http
 }
 
+func (way hitWay) transport() *http.Transport {
+	return &http.Transport{
+		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
+		DisableCompression: true, DisableKeepAlives: way.isOneShot, ForceAttemptHTTP2: way.isHTTP2,
+	}
+}
+
 // The same drawn requests get the same responses, and are counted alike, on the fast path, through net/http, over
 // HTTP/2, and at the last release.
 func TestHitsAreTheSameEveryWay(t *testing.T) {
 	t.Parallel()
+	for name, flags := range map[string][]string{
+		"cache":         {"-mode=cache", "-admission.token-transport=query"},
+		"default chain": {"-splitter.udp=", "-admission.token-transport=query", "-rule=/signed/#cors=https://tv.example"},
+		"cookies, pacing and a proxy": {
+			"-splitter.udp=", "-admission.token-transport=cookie", "-admission.download-rate=10Gbit/s",
+			"-trusted-proxies=127.0.0.0/8", "-rule=/open/dropped/#cors=*",
+		},
+	} {
+		t.Run(name, func(t *testing.T) { compareHits(t, newHitSite(t, flags)) })
+	}
+}
+
+func compareHits(t *testing.T, s *hitSite) {
 	current, release := harness.Binary(t), harness.NeedRelease(t, len(harness.Releases(t)))
-	s := newHitSite(t)
 	oracle := s.startEdge(hitWay{program: release, scheme: "http", isOneShot: true})
 	edges := map[string]*cacheEdge{}
 	for _, way := range []hitWay{
@@ -58,15 +78,12 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 		edges[way.name] = s.startEdge(way)
 	}
 	random, statuses := rand.New(rand.NewPCG(1, 2)), map[int]int{}
-	for range 600 {
+	for range 900 {
 		method, target, headers := s.draw(random)
 		want := oracle.do(t.Context(), method, target, headers...)
 		statuses[want.status]++
 		for name, e := range edges {
 			got := e.do(t.Context(), method, target, headers...)
-			if isLongWithToken(want) {
-				got = decoded(t, got)
-			}
 			if summarize(got) != summarize(want) {
 				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, summarize(got), summarize(want))
 			}
@@ -89,21 +106,35 @@ func TestHitsAreTheSameEveryWay(t *testing.T) {
 	}
 }
 
-// isLongWithToken reports whether a is a playlist of over 16 KiB with tokens, which the release does not compress.
-func isLongWithToken(a response) bool {
-	return a.header["Content-Encoding"] == nil && bytes.Count(a.body, []byte("listed.ts?token=")) > 1000
-}
-
-// decoded returns a as it would be without gzip.
-func decoded(t *testing.T, a response) response {
-	text, ok := manifest.Decode(a.body, a.header.Get("Content-Encoding"))
-	if !ok || a.header.Get("Content-Length") != strconv.Itoa(len(a.body)) {
-		t.Fatalf("cannot decode %s", summarize(a))
+// The splitter's files are named after their edge's muxer, so this compares the ways to one edge.
+func TestLiveHitsAreTheSameEveryWay(t *testing.T) {
+	t.Parallel()
+	camera := edgetest.Origin(t, origintest.Options{})
+	s := newHitSite(t, []string{
+		"-splitter.udp=", "-source=/signed/cam=" + camera.URL() + "/live/clock", "-splitter.hls-window=10m",
+		"-admission.token-transport=query", "-trusted-proxies=127.0.0.0/8", "-rule=/signed/#cors=https://tv.example",
+	})
+	for _, isHTTP2 := range []bool{false, true} {
+		e := s.startEdge(hitWay{program: harness.Binary(t), scheme: "https", isHTTP2: isHTTP2})
+		oneShot := &cacheEdge{url: e.url, client: &http.Client{Transport: hitWay{isOneShot: true}.transport()}}
+		list := e.get(t.Context(), "/signed/cam/weir_plain.m3u8?token="+s.token)
+		s.paths = []string{"/signed/cam/weir_00000000_seg1.m4s"}
+		for _, name := range regexp.MustCompile(`weir_\w+\.(m4s|mp4)`).FindAllString(string(list.body), -1) {
+			s.paths = append(s.paths, "/signed/cam/"+name)
+		}
+		random, before := rand.New(rand.NewPCG(3, 4)), e.fastPathResponses(t)
+		for range 300 {
+			method, target, headers := s.draw(random)
+			want, got := oneShot.do(t.Context(), method, target, headers...), e.do(t.Context(), method, target, headers...)
+			if summarize(got) != summarize(want) {
+				t.Fatalf("%s %s %q\nfast path: %s\nnet/http: %s", method, target, headers, summarize(got), summarize(want))
+			}
+		}
+		if n := e.fastPathResponses(t) - before; n < 30 || len(s.paths) < 3 {
+			t.Errorf("%v responses on the fast path, for %q", n, s.paths)
+		}
+		s.paths = nil
 	}
-	a.body = text
-	a.header.Del("Content-Encoding")
-	a.header.Set("Content-Length", strconv.Itoa(len(text)))
-	return a
 }
 
 func (e *cacheEdge) cacheCounter(t *testing.T, name string) float64 {
@@ -120,10 +151,17 @@ func (e *cacheEdge) fastPathResponses(t *testing.T) float64 {
 	return n
 }
 
-var edgeNameOrTTL = regexp.MustCompile(`weir-\w+|ttl=\d+`)
+var (
+	edgeNameOrTTL = regexp.MustCompile(`weir-\w+|ttl=\d+|; Secure|SameSite=\w+`)
+	edgeURL       = regexp.MustCompile(`^https?://127[\d.:]+`)
+)
 
 // summarize describes a response, without what depends on the clock, the process or the connection.
 func summarize(a response) string {
+	if link := edgeURL.Find(a.body); link != nil { // in a playlist of Icecast
+		a.body, a.header = bytes.TrimPrefix(a.body, link), a.header.Clone()
+		a.header.Del("Content-Length")
+	}
 	text := fmt.Sprintf("%d, %d bytes, CRC %x, %v", a.status, len(a.body), crc32.ChecksumIEEE(a.body), a.err)
 	for _, name := range slices.Sorted(maps.Keys(a.header)) {
 		text += "\n" + name
@@ -138,12 +176,12 @@ func summarize(a response) string {
 type hitSite struct {
 	t                  *testing.T
 	files              map[string]string
-	paths              []string
+	paths, flags       []string
 	origin, dir, token string
 }
 
-func newHitSite(t *testing.T) *hitSite {
-	s := &hitSite{t: t, dir: t.TempDir(), files: map[string]string{}}
+func newHitSite(t *testing.T, flags []string) *hitSite {
+	s := &hitSite{t: t, flags: flags, dir: t.TempDir(), files: map[string]string{}}
 	for _, folder := range []string{"/open/", "/open/dropped/", "/signed/"} {
 		for name, segments := range map[string]int{"short": 3, "long": 300, "longer": 1500} {
 			s.files[folder+name+".m3u8"] = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n" +
@@ -152,6 +190,10 @@ func newHitSite(t *testing.T) *hitSite {
 		for name, size := range map[string]int64{"listed.ts": 600_000, "unlisted.ts": 2000, "vary.ts": 100} {
 			s.files[folder+name] = string(harness.PatternBytes(name, 0, size))
 		}
+		s.files[folder+"film.mp4"] = string(harness.PatternBytes("film", 0, 50_000))
+		s.files[folder+"page.html"] = "<p>A player's page"
+		s.files[folder+"radio.m3u"] = "http://origin.example:8000" + folder + "radio\n"
+		s.files[folder+"located.ts"] = "a segment with two names"
 	}
 	s.paths = slices.Sorted(maps.Keys(s.files))
 	modified, err := http.ParseTime(hitModified)
@@ -159,9 +201,14 @@ func newHitSite(t *testing.T) *hitSite {
 	s.origin = harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "public, max-age=3600")
 		w.Header().Set("Etag", `"a"`)
-		if strings.HasSuffix(r.URL.Path, "/vary.ts") {
+		switch path.Base(r.URL.Path) {
+		case "vary.ts":
 			w.Header().Set("Vary", "Accept-Language")
 			w.Header()["Content-Language"] = r.Header["Accept-Language"]
+		case "radio.m3u":
+			w.Header().Set("Server", "Icecast 2.4.4")
+		case "located.ts":
+			w.Header().Set("Content-Location", "/open/listed.ts")
 		}
 		http.ServeContent(w, r, r.URL.Path, modified, strings.NewReader(s.files[r.URL.Path]))
 	}).URL
@@ -185,12 +232,13 @@ func (s *hitSite) writeCredentials() {
 func (s *hitSite) startEdge(way hitWay) *cacheEdge {
 	t := s.t
 	addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
-	cmd := exec.Command(way.program, "-mode=cache", "-rtsp=", "-admin", admin, "-"+way.scheme, addr,
+	cmd := exec.Command(way.program, "-rtsp=", "-admin", admin, "-"+way.scheme, addr,
 		"-origin", s.origin, "-origin.check=0", "-drain.notice=0s", "-log.level=warn", "-cache.prefetch=0",
-		"-admission.keys=keys", "-admission.anonymous=/open/", "-admission.token-transport=query",
+		"-admission.keys=keys", "-admission.anonymous=/open/",
 		"-admission.shed-cpu=0", "-admission.shed-memory=0",
 		"-rule=/open/dropped/#drop-request-header=If-None-Match,drop-request-header=Accept-Encoding",
 		"-rule=/open/long.m3u8#ttl=1h,hide-header=Date")
+	cmd.Args = append(cmd.Args, s.flags...)
 	if way.scheme == "https" {
 		cmd.Args = append(cmd.Args, "-http=", "-tls.cert=cert", "-tls.key=key")
 	}
@@ -199,10 +247,7 @@ func (s *hitSite) startEdge(way hitWay) *cacheEdge {
 	e.client.CloseIdleConnections()
 	e.admin = admin
 	e.url = way.scheme + "://" + addr
-	e.client.Transport = &http.Transport{
-		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
-		DisableCompression: true, DisableKeepAlives: way.isOneShot, ForceAttemptHTTP2: way.isHTTP2,
-	}
+	e.client.Transport = way.transport()
 	for _, path := range s.paths {
 		for _, language := range []string{"en", "de"} {
 			e.get(t.Context(), path+"?token="+s.token, "Accept-Language", language)
@@ -223,7 +268,7 @@ func (s *hitSite) draw(random *rand.Rand) (method, target string, headers []stri
 		}
 	}
 	target = pick(s.paths...)
-	size := len(s.files[target])
+	size := max(len(s.files[target]), 1)
 	from := random.IntN(size)
 	bounded := fmt.Sprintf("bytes=%d-%d", from, from+random.IntN(size-from))
 	add(40, "Range", bounded, bounded, fmt.Sprintf("bytes=%d-", from), "bytes=0-", "bytes=-10", "lines=1-2")
@@ -236,6 +281,9 @@ func (s *hitSite) draw(random *rand.Rand) (method, target string, headers []stri
 	add(20, "TE", "trailers")
 	add(50, "Origin", "https://tv.example")
 	add(100, "Accept-Language", "en", "de")
+	add(15, "Accept", "text/html,*/*;q=0.8", "*/*")
+	add(30, "X-Forwarded-Prefix", "/video")
+	add(30, "Cookie", "weir-token="+s.token)
 	if random.IntN(2) == 0 {
 		target += "?token=" + s.token
 	} else {
