@@ -78,7 +78,7 @@ func (r *FastRequest) RawPath() string {
 // client. It then calls Done once, even after a failed write, to release cache memory. Until then it may modify Header
 // and the slice Body, but not the body's bytes.
 type FastResponse struct {
-	Header []byte        // status line and headers with canonical names, including the empty line
+	Header []byte        // an EncodedHeader
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
 	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 

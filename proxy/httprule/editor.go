@@ -1,7 +1,6 @@
 package httprule
 
 import (
-	"bytes"
 	"net/http"
 	"slices"
 	"strings"
@@ -142,40 +141,33 @@ func (e Editor) EditEncoded(status int, header []byte) []byte {
 	if len(e.Rules) == 0 {
 		return header
 	}
-	start := bytes.IndexByte(header, '\n') + 1
-	b, lines := header[:start], header[start:len(header)-len("\r\n")]
-	if e.editsCaching() && e.needsSafeguards(status, lines) {
-		h := http.Header{}
-		forward.ParseFields(h, string(lines)) // a mode has encoded them
-		e.Edit(status, h)
-		return append(forward.AppendFields(b, h), "\r\n"...)
+	h := proxy.EncodedHeader(header)
+	if e.editsCaching() && e.needsSafeguards(status, h.Fields()) { // common with credentials, so h.Edit is too slow
+		fields := http.Header{}
+		forward.ParseFields(fields, string(h.Fields())) // a mode has encoded them
+		e.Edit(status, fields)
+		statusLine := h[:len(h)-len(h.Fields())-len("\r\n")]
+		return append(forward.AppendFields(statusLine, fields), "\r\n"...)
 	}
 	cors := e.cors()
-	b = e.appendKept(b, lines, cors)
-	e.addFields(cors, func(name, value string) {
-		b = append(append(b, name...), ": "...)
-		b = append(append(b, value...), "\r\n"...)
-	})
-	return append(b, "\r\n"...)
+	h = e.deleteReplaced(h, cors)
+	e.addFields(cors, func(name, value string) { h = h.Add(name, []byte(value)) })
+	return h
 }
 
-// appendKept appends the header lines that the rules do not replace. lines may start at the end of b.
-func (e Editor) appendKept(b, lines []byte, cors corsDecision) []byte {
+// deleteReplaced removes the fields that the rules replace.
+func (e Editor) deleteReplaced(h proxy.EncodedHeader, cors corsDecision) proxy.EncodedHeader {
 	initials := initialOf(allowOrigin[0])
 	for _, r := range e.Rules {
 		initials |= r.initials
 	}
-	run, end := 0, 0 // lines[run:end] are kept, but not yet appended
-	for line := range bytes.Lines(lines) {
-		if initials&initialOf(line[0]) != 0 {
-			name := string(line[:bytes.IndexByte(line, ':')])
-			if cors.replaces(name) || e.Rules.replaces(name) {
-				b, run = append(b, lines[run:end]...), end+len(line)
-			}
+	return h.DeleteFunc(func(field []byte) bool {
+		if initials&initialOf(field[0]) == 0 {
+			return false
 		}
-		end += len(line)
-	}
-	return append(b, lines[run:]...)
+		name := string(field)
+		return cors.replaces(name) || e.Rules.replaces(name)
+	})
 }
 
 // needsSafeguards reports whether Edit may restrict the caching of a response with the given header lines.

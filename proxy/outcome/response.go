@@ -1,7 +1,6 @@
 package outcome
 
 import (
-	"bytes"
 	"net/http"
 	"strings"
 
@@ -47,16 +46,15 @@ func cacheResult(status string) CacheResult {
 
 // SetFastResponse is SetResponse for the fast path, on which the cache serves only fresh objects and joined fills.
 func (r *Record) SetFastResponse(res *proxy.FastResponse) {
-	code := res.Header[len("HTTP/1.1 "):]
-	r.Status, r.Refusal = int(code[0]-'0')*100+int(code[1]-'0')*10+int(code[2]-'0'), res.Refusal
-	r.isOver = r.Status >= http.StatusInternalServerError && bytes.Contains(res.Header, []byte(stream.EventOverHeader))
-	_, members, isCached := bytes.Cut(res.Header, []byte("\nCache-Status: "))
-	if !isCached {
+	header := proxy.EncodedHeader(res.Header)
+	r.Status, r.Refusal = header.Status(), res.Refusal
+	r.isOver = r.Status >= http.StatusInternalServerError && header.Has(stream.EventOverHeader)
+	members := header.Get("Cache-Status")
+	if members == nil {
 		return
 	}
 	r.Cache = CacheHit
 	if res.Wait != nil {
-		members, _, _ = bytes.Cut(members, []byte("\r"))
 		r.Cache = cacheResult(string(members))
 	}
 	if r.Status >= http.StatusBadRequest {

@@ -159,7 +159,7 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	isReload := route.Kind == proxy.RouteSegmented && strings.Contains(p.Query, "_HLS_msn=")
 	p.CanDefer = p.CanDefer && (route.Kind == proxy.RouteFile || isReload)
 	h := p.OfferTo(next)
-	if h == nil || len(h.Header) <= len("HTTP/1.1 4") || h.Header[len("HTTP/1.1 ")] < '4' {
+	if h == nil || proxy.EncodedHeader(h.Header).Status() < http.StatusBadRequest {
 		return h
 	}
 	// There is no such file, but there may be a stream or a list of them.

@@ -96,7 +96,7 @@ func (r *fastResponse) wait(ctx context.Context) {
 		r.Header, r.Body = appendHeader(r.Header, &e), e.Pieces
 	}
 	if err == nil && r.out.feed.IsOver() && isPlaylist(r.name) {
-		r.Header = append(bytes.TrimSuffix(r.Header, []byte("\r\n")), stream.EventOverHeader+": 1\r\n\r\n"...)
+		r.Header = proxy.EncodedHeader(r.Header).Add(stream.EventOverHeader, []byte("1"))
 	}
 	if r.isHead {
 		r.Body = nil
