@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 )
 
@@ -116,10 +117,8 @@ func TestConfigureUpdatesMiddleware(t *testing.T) {
 	f := func(paced bool) {
 		t.Helper()
 		w := (*h.(*reloadableHandler).current.Load()).(*middleware)
-		r := httptest.NewRequest("GET", "/movie.mp4", nil)
-		a := w.newWriter(httptest.NewRecorder(),
-			r.WithContext(proxy.WithViewer(r.Context(), proxytest.NewViewer("http", "/movie.mp4", 1))))
-		if got := a != nil && a.canPace; got != paced {
+		plan := w.planFor(proxytest.NewViewer("http", "/movie.mp4", 1), "GET", "/movie.mp4", playlist.Download)
+		if got := plan.has(needsPacing); got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}
 	}

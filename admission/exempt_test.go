@@ -2,7 +2,6 @@ package admission
 
 import (
 	"flag"
-	"net/http/httptest"
 	"net/netip"
 	"testing"
 
@@ -10,6 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 )
 
@@ -174,9 +174,8 @@ func TestPeersAreNotPaced(t *testing.T) {
 		w := newMiddleware(&proxytest.NextHandler{}, &g.o, g.streams, neverPlaying).(*middleware)
 		v := proxytest.NewViewer("http", "/movie.mp4", 1)
 		v.Peer = peer
-		r := httptest.NewRequest("GET", "/movie.mp4", nil)
-		a := w.newWriter(httptest.NewRecorder(), r.WithContext(proxy.WithViewer(r.Context(), v)))
-		if got := a != nil && a.canPace; got != paced {
+		plan := w.planFor(v, "GET", "/movie.mp4", playlist.Download)
+		if got := plan.has(needsPacing); got != paced {
 			t.Errorf("peer %v: paced %v, want %v", peer, got, paced)
 		}
 	}

@@ -27,7 +27,7 @@ type middleware struct {
 // A viewerTracker is the part of a Gate that the middleware needs.
 type viewerTracker interface {
 	isPlaying(*proxy.Viewer) bool
-	beginPage(*proxy.Viewer, playlist.Kind) *pageRequest
+	beginPage(*proxy.Viewer) *pageRequest
 }
 
 // newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
@@ -55,84 +55,51 @@ func (m *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { m.next.
 // ServeHTTP implements proxy.Handler.
 func (m *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	v := proxy.ViewerFrom(r.Context())
-	if v.Recorded {
+	plan := m.planFor(v, r.Method, r.URL.Path, kindOf(v, r.URL.Path))
+	if plan.has(needsVODCheck) {
 		a := &vodOnlyWriter{ResponseWriter: rw, req: r}
 		defer a.recoverAbort()
 		rw = a
 	}
-	if token := m.playlistToken(v, r.URL.Path); token != "" {
-		m.serveWithToken(rw, r, token)
+	if plan.has(needsToken) {
+		m.serveWithToken(rw, r, &plan)
 		return
 	}
-	if page := m.beginPage(r, v); page != nil {
-		m.servePage(&pageWriter{ResponseWriter: rw, req: r, page: page}, r)
-		return
+	if plan.has(needsPageSlot) && !hasMediaSession(r) {
+		if page := m.viewers.beginPage(v); page != nil {
+			m.servePage(&pageWriter{ResponseWriter: rw, req: r, page: page}, r, &plan)
+			return
+		}
 	}
-	m.serve(rw, r)
+	m.serve(rw, r, &plan)
 }
 
-func (m *middleware) beginPage(r *http.Request, v *proxy.Viewer) *pageRequest {
-	if hasMediaSession(r) {
-		return nil
-	}
-	return m.viewers.beginPage(v, kindOf(v, r.URL.Path))
-}
-
-func (m *middleware) servePage(w *pageWriter, r *http.Request) {
+func (m *middleware) servePage(w *pageWriter, r *http.Request, plan *responsePlan) {
 	defer w.page.end()
 	defer w.finish()
 	page := w.page
-	m.serve(w, r)
+	m.serve(w, r, plan)
 	if !w.isStream && r.Context().Err() == nil {
 		page.gate.notePage(page.viewer, w.status)
 	}
 }
 
-func (m *middleware) serve(rw http.ResponseWriter, r *http.Request) {
-	a := m.newWriter(rw, r)
-	if a == nil {
+func (m *middleware) serve(rw http.ResponseWriter, r *http.Request, plan *responsePlan) {
+	if !plan.has(needsSample | needsPacing | needsCookie) {
 		m.next.ServeHTTP(rw, r)
 		return
 	}
+	a := m.newWriter(rw, r, plan)
 	defer a.endSample()
 	m.next.ServeHTTP(a, r) // a panic skips finish, so that a truncated playlist is not parsed
 	a.finish()
 }
 
-// newWriter returns a responseWriter for the request, or nil if the response needs no processing.
-func (m *middleware) newWriter(rw http.ResponseWriter, r *http.Request) *responseWriter {
-	v, get := proxy.ViewerFrom(r.Context()), r.Method == http.MethodGet
-	k := kindOf(v, r.URL.Path)
-	if k.IsStreamResource() || k == playlist.Asset {
-		return nil
-	}
-	parsePlaylist, canPace, cookie := get && k.IsManifest(), get && m.canPace(v, k), cookieFor(m.cookie, v, k)
-	parsePlaylist = parsePlaylist && v.Route.Kind != proxy.RouteChannelList // it lists streams, not variants
-	if !parsePlaylist && !canPace && cookie == nil {
-		return nil
-	}
+func (m *middleware) newWriter(rw http.ResponseWriter, r *http.Request, plan *responsePlan) *responseWriter {
 	return &responseWriter{
-		ResponseWriter: rw, middleware: m, rc: http.NewResponseController(rw), req: r,
-		kind: k, path: r.URL.Path, parsePlaylist: parsePlaylist, canPace: canPace, cookie: cookie,
+		ResponseWriter: rw, middleware: m, rc: http.NewResponseController(rw), req: r, kind: plan.kind, path: r.URL.Path,
+		parsePlaylist: plan.has(needsSample), canPace: plan.has(needsPacing), cookie: plan.cookie,
 	}
-}
-
-// kindOf returns the kind of the file at path that v requests. A clip is a download, although clip.ts is named like a
-// segment.
-func kindOf(v *proxy.Viewer, path string) playlist.Kind {
-	if v.Route.Kind == proxy.RouteClip {
-		return playlist.Download
-	}
-	return playlist.Of(path)
-}
-
-// canPace reports whether the request may be for a file download, whose bitrate Options.Pace limits. pacerFor makes the
-// final decision from the response header. A numbered file such as clip7.mp4 is a segment, not a download, if the
-// viewer is playing the stream in its folder. Requests from other edges are not paced, because they pace their own
-// viewers.
-func (m *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
-	return m.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&
-		!(k == playlist.Numbered && m.viewers.isPlaying(v))
 }
 
 // A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
@@ -143,21 +110,29 @@ type fastMiddleware struct {
 
 var _ proxy.FastHandler = (*fastMiddleware)(nil)
 
-// Hit implements proxy.FastHandler. It declines responses that need pacing, a cookie or a check for live content.
+// Hit implements proxy.FastHandler. A cached file that is named like a clip is an origin's, so its name gives its kind.
 func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	k := playlist.Of(p.Path)
-	isPaced := !p.Head && m.canPace(p.Viewer, k)
-	if p.Viewer.Recorded || isPaced || cookieFor(m.cookie, p.Viewer, k) != nil {
+	method := http.MethodGet
+	if p.Head {
+		method = http.MethodHead
+	}
+	plan := m.planFor(p.Viewer, method, p.Path, playlist.Of(p.Path))
+	return m.hit(p, &plan)
+}
+
+// hit declines a response with any need that is not in fastNeeds.
+func (m *fastMiddleware) hit(p *proxy.FastRequest, plan *responsePlan) *proxy.FastResponse {
+	switch {
+	case plan.has(^fastNeeds):
 		return nil
-	}
-	if token := m.playlistToken(p.Viewer, p.Path); token != "" {
-		return m.hitWithToken(p, token)
-	}
-	if k.IsManifest() {
+	case plan.has(needsToken):
+		return m.hitWithToken(p, plan.token)
+	case plan.has(needsSample):
 		return m.hitManifest(p)
-	}
-	if page := m.viewers.beginPage(p.Viewer, k); page != nil {
-		return m.hitPage(p, page)
+	case plan.has(needsPageSlot):
+		if page := m.viewers.beginPage(p.Viewer); page != nil {
+			return m.hitPage(p, page)
+		}
 	}
 	return p.OfferTo(m.hitter)
 }
@@ -166,8 +141,7 @@ func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 // that has fetched it may have had none, because it was a HEAD or got a 304.
 func (m *fastMiddleware) hitManifest(p *proxy.FastRequest) *proxy.FastResponse {
 	h := p.OfferTo(m.hitter)
-	isOwn := p.Viewer.Route.Exists || p.Viewer.Route.Kind == proxy.RouteChannelList
-	if h != nil && !isOwn && len(h.Body) > 0 && m.streams.declared.BeginSample(p.Path) {
+	if h != nil && !p.Viewer.Route.Exists && len(h.Body) > 0 && m.streams.declared.BeginSample(p.Path) {
 		defer m.streams.declared.EndSample()
 		m.streams.sampleHit(p.Path, h)
 	}

@@ -18,7 +18,6 @@ import (
 	"weir/admission/credentials"
 	"weir/proxy"
 	"weir/proxy/manifest"
-	"weir/proxy/playlist"
 	"weir/proxy/proxytest"
 )
 
@@ -138,6 +137,17 @@ func TestWrapCookie(t *testing.T) {
 	f("segment", "/live/x.ts", v, false, "", answer(200, ""))
 	f("has it", "/live/x.m3u8", proxy.Viewer{Grant: g, Cookie: "tok=a.b"}, false, "", answer(200, ""))
 	f("nobody", "/live/x.m3u8", proxy.Viewer{}, false, "", answer(200, ""))
+}
+
+func TestUnknownNeedIsNoHit(t *testing.T) {
+	m := newMiddleware(&fakeFastHandler{}, &Options{}, newStreamIndex(), neverPlaying).(*fastMiddleware)
+	const unknown responseNeeds = 1 << 20
+	for needs, wantsHit := range map[responseNeeds]bool{0: true, needsPageSlot: true, unknown: false} {
+		h := m.hit(&proxy.FastRequest{Path: "/a/x.ts", Viewer: &proxy.Viewer{}}, &responsePlan{needs: needs})
+		if (h != nil) != wantsHit {
+			t.Errorf("needs %b: hit %t", needs, h != nil)
+		}
+	}
 }
 
 // The fast path is declined for responses that need a cookie or pacing.
@@ -426,7 +436,7 @@ type playingFunc func(*proxy.Viewer) bool
 
 func (f playingFunc) isPlaying(v *proxy.Viewer) bool { return f(v) }
 
-func (playingFunc) beginPage(*proxy.Viewer, playlist.Kind) *pageRequest { return nil }
+func (playingFunc) beginPage(*proxy.Viewer) *pageRequest { return nil }
 
 var neverPlaying = playingFunc(func(*proxy.Viewer) bool { return false })
 

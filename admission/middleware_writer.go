@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"bufio"
 	"bytes"
 	"hash/maphash"
 	"io"
@@ -50,8 +49,12 @@ func (s *proxiedStreams) declare(path string, text []byte) {
 
 // sampleHit reads the manifest in a fast-path response, if that has a whole one.
 func (s *proxiedStreams) sampleHit(path string, h *proxy.FastResponse) {
-	res, err := http.ReadResponse(bufio.NewReaderSize(bytes.NewReader(h.Header), len(h.Header)), nil)
-	if err != nil || !manifest.IsWhole(res) || res.ContentLength > manifest.MaxSize {
+	header := proxy.EncodedHeader(h.Header)
+	res := &http.Response{StatusCode: header.Status(), Header: header.Decode()}
+	for _, b := range h.Body {
+		res.ContentLength += int64(len(b))
+	}
+	if !manifest.IsWhole(res) || res.ContentLength > manifest.MaxSize {
 		return
 	}
 	if text, ok := manifest.Decode(bytes.Join(h.Body, nil), res.Header.Get("Content-Encoding")); ok {

@@ -76,7 +76,8 @@ func TestPacedChunksAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), neverPlaying).(*middleware)
 		rec := httptest.NewRecorder()
-		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil))
+		plan := m.planFor(&proxy.Viewer{}, http.MethodGet, "/movie.mp4", playlist.Download)
+		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil), &plan)
 		w.Header().Set("Content-Length", strconv.Itoa(3*minChunk))
 		if _, err := w.Write(make([]byte, 3*minChunk)); err != nil || !rec.Flushed {
 			t.Errorf("error %v, flushed %v", err, rec.Flushed)

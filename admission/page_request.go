@@ -40,10 +40,10 @@ type pageRequest struct {
 	isFirst bool          // it has taken the slot for pages, and so has had its turn for the CPU
 }
 
-// beginPage returns the pageRequest for v, or nil if v counts toward a stream from the start.
-func (g *Gate) beginPage(v *proxy.Viewer, k playlist.Kind) *pageRequest {
-	isPageName := k == playlist.Unknown || k == playlist.Page || k == playlist.Asset
-	if !isPageName || v.Peer || v.Publish || v.Route.Exists || v.Method == http.MethodOptions {
+// beginPage returns the pageRequest for a response with needsPageSlot, or nil if v counts toward a stream from the
+// start.
+func (g *Gate) beginPage(v *proxy.Viewer) *pageRequest {
+	if v.Peer || v.Publish || v.Route.Exists || v.Method == http.MethodOptions {
 		return nil
 	}
 	id := g.identify(v)
@@ -165,20 +165,20 @@ func slotOf(t proxy.Ticket) *viewerSlot {
 }
 
 // mayBePage reports whether the header of a response allows that it is a page. An error counts as one.
-func (r *pageRequest) mayBePage(code int, h http.Header) bool {
+func (r *pageRequest) mayBePage(code int, field func(name string) string) bool {
 	if code != http.StatusOK && code != http.StatusPartialContent {
 		return true
 	}
-	length := h.Get("Content-Length")
+	length := field("Content-Length")
 	if code == http.StatusPartialContent {
-		_, length, _ = strings.Cut(h.Get("Content-Range"), "/")
+		_, length, _ = strings.Cut(field("Content-Range"), "/")
 	}
 	size, err := strconv.ParseInt(length, 10, 64)
 	hasSize := err == nil
 	if size > maxPageSize || r.gate.isListed(r.viewer) {
 		return false
 	}
-	mediaType := mediaTypeOf(h)
+	mediaType := mediaTypeOf(field("Content-Type"))
 	if method := r.viewer.Method; method != http.MethodGet && method != http.MethodHead {
 		return !isMediaType(mediaType) // the request has had its effect, which a retry after a refusal would repeat
 	}
@@ -188,8 +188,8 @@ func (r *pageRequest) mayBePage(code int, h http.Header) bool {
 	return isPageType(mediaType)
 }
 
-func mediaTypeOf(h http.Header) string {
-	mediaType, _, _ := strings.Cut(strings.ToLower(h.Get("Content-Type")), ";")
+func mediaTypeOf(contentType string) string {
+	mediaType, _, _ := strings.Cut(strings.ToLower(contentType), ";")
 	return strings.TrimSpace(mediaType)
 }
 

@@ -2,7 +2,6 @@ package admission
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"io"
 	"net"
@@ -58,8 +57,8 @@ func (w *pageWriter) WriteHeader(code int) {
 
 func (w *pageWriter) inspectHeader(code int) {
 	h := w.Header()
-	w.began, w.status, w.mediaType = time.Now(), code, mediaTypeOf(h)
-	if w.page.mayBePage(code, h) {
+	w.began, w.status, w.mediaType = time.Now(), code, mediaTypeOf(h.Get("Content-Type"))
+	if w.page.mayBePage(code, h.Get) {
 		if h["Content-Length"] != nil {
 			w.page = nil
 		}
@@ -201,9 +200,10 @@ func (m *fastMiddleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy
 	if h == nil {
 		return nil
 	}
-	status, header := describedBy(h.Header)
-	if h.Wait == nil && page.mayBePage(status, header) {
-		page.gate.notePage(p.Viewer, status)
+	header := proxy.EncodedHeader(h.Header)
+	field := func(name string) string { return string(header.Get(name)) }
+	if h.Wait == nil && page.mayBePage(header.Status(), field) {
+		page.gate.notePage(p.Viewer, header.Status())
 		return h
 	}
 	if page.becomeStream(false) != nil {
@@ -211,18 +211,4 @@ func (m *fastMiddleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy
 		return nil
 	}
 	return h
-}
-
-// describedBy returns the status of an encoded header, and its fields that begin with "Content-".
-func describedBy(header []byte) (code int, h http.Header) {
-	h = http.Header{}
-	for line := range bytes.Lines(header) {
-		if status, ok := bytes.CutPrefix(line, []byte("HTTP/1.1 ")); ok {
-			code, _ = strconv.Atoi(string(status[:min(3, len(status))]))
-		} else if bytes.HasPrefix(line, []byte("Content-")) {
-			name, value, _ := strings.Cut(string(line), ":")
-			h[name] = []string{strings.TrimSpace(value)}
-		}
-	}
-	return code, h
 }

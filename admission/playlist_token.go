@@ -107,8 +107,8 @@ func isMPD(path string) bool {
 // manifestBuffers holds the *[]byte for a manifest before it is compressed, with or without its tokens.
 var manifestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// serveWithToken requests the playlist whole and uncompressed from the next handler, and adds token to its URIs.
-func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, token string) {
+// serveWithToken requests the playlist whole and uncompressed from the next handler, and adds the token to its URIs.
+func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, plan *responsePlan) {
 	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ",")) && !m.hasNoTransformRule(r)
 	r = r.Clone(r.Context())
 	for _, name := range []string{"Accept-Encoding", "Range", "If-Range"} {
@@ -117,9 +117,9 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, tok
 	buf := manifestBuffers.Get().(*[]byte)
 	c := &playlistTokenInjector{
 		ResponseWriter: rw, head: r.Method == http.MethodHead, acceptsGzip: acceptsGzip,
-		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, token), buf: (*buf)[:0],
+		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, plan.token), buf: (*buf)[:0],
 	}
-	m.serve(c, r)
+	m.serve(c, r, plan)
 	c.finish()
 	*buf = c.buf
 	manifestBuffers.Put(buf)
@@ -205,7 +205,7 @@ func (r *tokenResponse) rewrite() {
 	h := r.original
 	r.Header, r.Body = h.Header, h.Body
 	r.Refusal = h.Refusal
-	if bytes.HasPrefix(h.Header, []byte("HTTP/1.1 200 ")) {
+	if proxy.EncodedHeader(h.Header).Status() == http.StatusOK {
 		r.text = r.rewriter.appendTo(r.text[:0], joined(h.Body))
 		r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
 	}
@@ -228,16 +228,10 @@ var bodyHeaders = []string{
 }
 
 // rewrittenHeader overwrites the header of a FastResponse with that for a body of the given size that has a token.
-func rewrittenHeader(header []byte, size int) []byte {
-	kept := header[:0]
-	for line := range bytes.Lines(header[:len(header)-len("\r\n")]) {
-		name, _, _ := bytes.Cut(line, []byte(":"))
-		if !slices.Contains(bodyHeaders, string(name)) {
-			kept = append(kept, line...)
-		}
-	}
-	kept = strconv.AppendInt(append(kept, "Content-Length: "...), int64(size), 10)
-	return cachecontrol.MarkPrivateEncoded(append(kept, "\r\n\r\n"...))
+func rewrittenHeader(h proxy.EncodedHeader, size int) []byte {
+	h = h.DeleteFunc(func(name []byte) bool { return slices.Contains(bodyHeaders, string(name)) })
+	h = h.Add("Content-Length", strconv.AppendInt(make([]byte, 0, 20), int64(size), 10))
+	return cachecontrol.MarkPrivateEncoded(h)
 }
 
 // A tokenRewriter adds a viewer's token to the URIs of the playlist or MPD at path.
