@@ -1,7 +1,6 @@
 package front
 
 import (
-	"bytes"
 	"net/http"
 	"slices"
 
@@ -55,21 +54,16 @@ func (p cachePolicy) apply(status int, h http.Header) {
 }
 
 // applyEncoded is apply for the header of a FastResponse, which it overwrites. Another Weir never gets one.
-func (p cachePolicy) applyEncoded(header []byte) []byte {
-	code := header[len("HTTP/1.1 "):]
-	status := int(code[0]-'0')*100 + int(code[1]-'0')*10 + int(code[2]-'0')
-	header = p.rules.EditEncoded(status, header)
-	if status >= http.StatusBadRequest && !hasLifetime(header) {
-		header = append(header[:len(header)-len("\r\n")], "Cache-Control: "+errorCacheControl(status)+"\r\n\r\n"...)
+func (p cachePolicy) applyEncoded(h proxy.EncodedHeader) proxy.EncodedHeader {
+	status := h.Status()
+	h = p.rules.EditEncoded(status, h)
+	if status >= http.StatusBadRequest && !h.Has("Cache-Control") && !h.Has("Expires") {
+		h = h.Add("Cache-Control", []byte(errorCacheControl(status)))
 	}
 	if p.isProtected {
-		return cachecontrol.MarkPrivateEncoded(header)
+		return cachecontrol.MarkPrivateEncoded(h)
 	}
-	return header
-}
-
-func hasLifetime(header []byte) bool {
-	return bytes.Contains(header, []byte("\nCache-Control:")) || bytes.Contains(header, []byte("\nExpires:"))
+	return h
 }
 
 // errorCacheControl returns the Cache-Control of an error that has none, which some CDNs would keep for minutes. What

@@ -53,11 +53,10 @@ func newErrorPage(status, title, advice string) errorPage {
 	return errorPage{h, webui.NewPage[text](errorHTML, errorCSS, "").Render(h, text{status, title, advice})}
 }
 
-// isNavigation reports whether a browser is loading r as a page. Java's HTTP client, which some players use, also asks
-// for HTML first, but lists a bare "*".
-func isNavigation(r *http.Request) bool {
-	accept := r.Header.Get("Accept")
-	return strings.HasPrefix(accept, "text/html") && !strings.Contains(accept, " *;") && r.Method == http.MethodGet
+// isNavigation reports whether an Accept header is that of a browser that loads a page. Java's HTTP client, which some
+// players use, also asks for HTML first, but lists a bare "*".
+func isNavigation(accept string) bool {
+	return strings.HasPrefix(accept, "text/html") && !strings.Contains(accept, " *;")
 }
 
 // isEmbedded reports whether r loads a page into a frame. Browsers send Sec-Fetch-Dest only over HTTPS.

@@ -1,7 +1,6 @@
 package front
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -311,8 +310,9 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64,
 	}
 	c.markServed()
 	c.l.hits.Add(1)
-	if len(x.rules) > 0 && x.record.Status == http.StatusNotModified {
-		h.Header = withoutContentType(h.Header)
+	if len(x.rules) > 0 && x.record.Status == http.StatusNotModified { // net/http drops what a rule has added
+		isContentType := func(name []byte) bool { return string(name) == "Content-Type" }
+		h.Header = proxy.EncodedHeader(h.Header).DeleteFunc(isContentType)
 	}
 	x.vec = append(append(x.usualBuffers[:0], h.Header), h.Body...)
 	switch {
@@ -337,18 +337,9 @@ func (c *fastPathConn) endWait(x *exchange, h *proxy.FastResponse) error {
 		return context.Canceled
 	}
 	if c.isClosing() { // the client must not send its next request here
-		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], "Connection: close\r\n\r\n"...)
+		h.Header = proxy.EncodedHeader(h.Header).Add("Connection", []byte("close"))
 	}
 	return nil
-}
-
-// withoutContentType removes a Content-Type that a rule has added to a 304, as net/http does with HTTP/1.1.
-func withoutContentType(header []byte) []byte {
-	before, rest, found := bytes.Cut(header, []byte("\r\nContent-Type:"))
-	if !found {
-		return header
-	}
-	return append(before, rest[bytes.IndexByte(rest, '\r'):]...)
 }
 
 // writePlain writes vec to the socket, and consumes it.

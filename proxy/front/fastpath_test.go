@@ -354,12 +354,3 @@ func TestExtendedRequestsNeedAnExtendedHandler(t *testing.T) {
 		}
 	}
 }
-
-func TestWithoutContentType(t *testing.T) {
-	const status, want = "HTTP/1.1 304 Not Modified\r\n", "HTTP/1.1 304 Not Modified\r\nX-Content-Type: b\r\n\r\n"
-	for _, header := range []string{want, status + "Content-Type: a\r\nX-Content-Type: b\r\n\r\n"} {
-		if got := withoutContentType([]byte(header)); string(got) != want {
-			t.Errorf("%q becomes %q", header, got)
-		}
-	}
-}

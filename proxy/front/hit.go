@@ -10,9 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/httprule"
-	"weir/proxy/icecast"
 	"weir/proxy/outcome"
-	"weir/proxy/roster"
 )
 
 // An exchange holds what the front knows about one HTTP request. It is pooled, because new memory is not in the CPU's
@@ -31,6 +29,7 @@ type exchange struct {
 	deferred *proxy.FastResponse // has left the request to ServeHTTP, and holds its place until that has ended
 
 	// These are for a hit.
+	needs        responseNeeds
 	request      proxy.FastRequest
 	rules        httprule.Chain
 	policy       cachePolicy
@@ -77,6 +76,7 @@ func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) 
 	x.policy.isProtected = v.Protected || answer.DependsOnReferer
 	x.policy.rules = httprule.Editor{Rules: x.rules, Site: x.header.get(originField), Viewer: v}
 	x.request.Served, x.request.CanDefer = served, true
+	x.needs = x.plan(x.path, x.target)
 	h := x.offerTo(f.fastHandler)
 	if h != nil {
 		f.beginRecord(&x.record, x)
@@ -88,26 +88,14 @@ func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) 
 
 // offerTo returns the handler's response to an admitted request, or nil if it needs ServeHTTP.
 func (x *exchange) offerTo(handler proxy.FastHandler) *proxy.FastResponse {
-	v := x.viewer
-	if needsSlashGuard(v, v.Target) { // upstreamPath changes the path
+	if x.needs.has(^fastNeeds) {
 		return nil
 	}
-	if x.header.get(originField) == httprule.OpaqueSite && roster.IsRedirected(v) { // see prepareRedirect
-		return nil
-	}
-	if icecast.PageAt(x.path) != icecast.NoPage { // icecast.Serve rewrites it
-		return nil
-	}
-	x.describe(&x.request, v)
+	x.describe(&x.request, x.viewer)
 	if len(x.rules) > 0 {
 		dropHeaders(x.rules, &x.request)
 	}
-	h := x.request.OfferTo(handler)
-	if h != nil && h.Wait == nil && needsPublicWriter(v) && hasPathHeader(h.Header) {
-		h.Done(0)
-		return nil
-	}
-	return h
+	return x.request.OfferTo(handler)
 }
 
 // dropHeaders is [httprule.Chain.DropHeaders] for the headers that select the form of a hit.
@@ -145,10 +133,12 @@ func (f *Front) sendHit(ctx context.Context, x *exchange, h *proxy.FastResponse,
 		}
 		x.trace.AwaitBody(time.Time{})
 	}
+	if x.needs.has(needsPublicURLs) {
+		h.Header = publicURLEditor{x.viewer}.editEncoded(h.Header)
+	}
 	x.record.SetFastResponse(h)
 	if f.outcomes != nil {
-		h.Header = append(h.Header[:len(h.Header)-len("\r\n")], outcome.IDHeader+": "...)
-		h.Header = append(x.record.ID.AppendTo(h.Header), "\r\n\r\n"...)
+		h.Header = proxy.EncodedHeader(h.Header).Add(outcome.IDHeader, x.record.ID.AppendTo(make([]byte, 0, 64)))
 	}
 	h.Header = x.policy.applyEncoded(h.Header)
 	x.record.Bytes, err = w.writeHit(x, h)

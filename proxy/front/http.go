@@ -113,12 +113,20 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 		f.serveHTTPHealthCheck(w, r, x.conn)
 		return
 	}
-	if isNavigation(r) {
-		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
-	}
 	path, rules, err := f.admitHTTP(r, x, answer)
 	if rules.Viewer == nil { // it is answered before admission control
 		x.viewer = f.viewerOf(r, x, r.URL.Path)
+	}
+	raw := proxy.RawPath(r.URL, path)
+	needs := x.plan(path, raw)
+	if needs.has(needsErrorPage) {
+		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
+	}
+	if needs.has(needsSlashGuard) {
+		raw = guardSlashes(raw, path)
+	}
+	if needs.has(needsSite) && rules.Viewer != nil {
+		f.restoreSite(r, &rules)
 	}
 	rec := f.beginTracedRecord(r, x)
 	defer f.outcomes.Add(rec)
@@ -132,7 +140,8 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 		serveRulePreflight(refusalWriter{w, rules, rec}, r)
 	default:
 		f.outcomes.Begin(rec)
-		f.serve(w, r, path, rules, rec)
+		setTarget(w.Header(), r.URL, path, raw, x.viewer)
+		f.serve(w, r, needs, rules, rec)
 	}
 }
 
@@ -162,7 +171,7 @@ func (f *Front) admitHTTP(
 	err = f.checkHTTP(r, x, viewerPath)
 	rules.Viewer = x.viewer
 	rules.Viewer.Protected = rules.Viewer.Protected || answer.DependsOnReferer
-	f.prepareRedirect(r, &rules)
+	prepareRedirect(r, x.viewer, rules.Site)
 	return path, rules, err
 }
 
@@ -181,9 +190,10 @@ func refuse(w http.ResponseWriter, r *http.Request, err error) {
 //
 // Each HTTP/2 request starts on a new, small stack, and every doubling of it costs a tenth of a 2 KB hit. The functions
 // from here to the cache therefore keep rare cases out of their frames, and together stay below 8 KiB.
-func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules httprule.Editor, rec *outcome.Record) {
+func (f *Front) serve(
+	w http.ResponseWriter, r *http.Request, needs responseNeeds, rules httprule.Editor, rec *outcome.Record,
+) {
 	v := rules.Viewer
-	setTarget(w.Header(), r.URL, path, v)
 	policy := newCachePolicy(r, v, rules)
 	stripCredentials(r, v.Taken)
 	rules.Rules.DropHeaders(r.Header)
@@ -204,12 +214,17 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 	isComplete := false
 	defer func() { s.guard.completeRecord(isComplete, s.finish()) }()
 	w = &s.guard
-	if needsPublicWriter(v) {
-		public := &publicURLResponseWriter{ResponseWriter: w, viewer: v}
+	if needs.has(needsPublicURLs) {
+		public := &publicURLResponseWriter{ResponseWriter: w, editor: publicURLEditor{v}}
 		defer public.adapt(http.StatusOK) // for a handler that writes nothing
 		w = public
 	}
-	icecast.Serve(f.cfg.Handler, w, withContext(proxy.WithStopper(ctx, s), r, isInline), f.cfg.Listeners)
+	r = withContext(proxy.WithStopper(ctx, s), r, isInline)
+	if needs.has(needsIcecastPage) {
+		icecast.Serve(f.cfg.Handler, w, r, f.cfg.Listeners)
+	} else {
+		f.cfg.Handler.ServeHTTP(w, r)
+	}
 	isComplete = s.guard.finish()
 	if s.finish() || !isComplete { // an aborted response must not look complete, nor its connection be reused
 		panic(http.ErrAbortHandler)
@@ -217,8 +232,7 @@ func (f *Front) serve(w http.ResponseWriter, r *http.Request, path string, rules
 }
 
 // setTarget replaces the URL of a request with what the handler gets to see. h is the header of the response.
-func setTarget(h http.Header, u *url.URL, path string, v *proxy.Viewer) {
-	raw := upstreamPath(proxy.RawPath(u, path), path, v)
+func setTarget(h http.Header, u *url.URL, path, raw string, v *proxy.Viewer) {
 	*u = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: u.ForceQuery}
 	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
 		h[proxy.PathHeader] = []string{raw}

@@ -42,7 +42,7 @@ func (r *fastPathRequest) readHTTP2(req *http.Request) bool {
 	if !isSimple || r.header.class > extendedRequest || r.header.namesTwoClients() {
 		return false
 	}
-	return r.parseTarget(req.RequestURI) && r.path != readyPath && !isNavigation(req)
+	return r.parseTarget(req.RequestURI) && r.path != readyPath
 }
 
 // writeHit implements hitWriter.

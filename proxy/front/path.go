@@ -22,19 +22,16 @@ func cleanPath(escaped string) (viewer, requested string, err error) {
 	return viewer, requested, err
 }
 
-// upstreamPath returns the raw path to send upstream (see [proxy.RawPath]). For a viewer with credentials, it collapses
-// leading slashes. Some servers read //a/b as host a and path /b, and would serve a path that the credentials do not
-// allow.
-func upstreamPath(raw, path string, v *proxy.Viewer) string {
-	if !needsSlashGuard(v, raw) {
-		return raw
-	}
+// guardSlashes collapses the leading slashes of the raw path to send upstream (see [proxy.RawPath]), for a viewer with
+// credentials. Some servers read //a/b as host a and path /b, and would serve a path that the credentials do not allow.
+func guardSlashes(raw, path string) string {
 	return proxy.RawPath(&url.URL{RawPath: "/" + leadingSlashes.ReplaceAllString(raw, "")}, path)
 }
 
-func needsSlashGuard(v *proxy.Viewer, raw string) bool {
+// hasLeadingSlashes reports whether a raw path begins with anything but one plain slash.
+func hasLeadingSlashes(raw string) bool {
 	mayMatch := strings.HasPrefix(raw, "//") || strings.HasPrefix(raw, "/%") || strings.HasPrefix(raw, "%")
-	return v.Taken != nil && mayMatch && len(leadingSlashes.FindString(raw)) > 1
+	return mayMatch && len(leadingSlashes.FindString(raw)) > 1
 }
 
 // leadingSlashes matches the slashes at the start of a path, including percent-encoded ones.

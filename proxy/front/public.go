@@ -1,7 +1,6 @@
 package front
 
 import (
-	"bytes"
 	"cmp"
 	"io"
 	"net/http"
@@ -99,22 +98,15 @@ func validPrefix(s string) string {
 	return s
 }
 
-// needsPublicWriter reports whether redirects and cookies must be adapted to the URL that v requested.
-func needsPublicWriter(v *proxy.Viewer) bool {
-	return v.Forwarded.Prefix != "" || v.Taken != nil && len(v.Taken.Parameters) > 0 && strings.Contains(v.Target, "?")
+// hasTokenInURL reports whether admission control may have taken credentials from the query of v.
+func hasTokenInURL(v *proxy.Viewer) bool {
+	return v.Taken != nil && len(v.Taken.Parameters) > 0 && strings.Contains(v.Target, "?")
 }
 
-// hasPathHeader reports whether an encoded response header has a field that a publicURLResponseWriter may change.
-func hasPathHeader(header []byte) bool {
-	return bytes.Contains(header, []byte("Location: ")) || bytes.Contains(header, []byte("Set-Cookie: "))
-}
-
-// A publicURLResponseWriter adapts a response header to the URL that the viewer requested. It adds the reverse proxy's
-// prefix to the paths in redirects and cookies, and the viewer's token to redirects within this edge. The modes never
-// see the result, so the cache cannot store it.
+// A publicURLResponseWriter applies a publicURLEditor to a response.
 type publicURLResponseWriter struct {
 	http.ResponseWriter
-	viewer  *proxy.Viewer
+	editor  publicURLEditor
 	adapted bool
 }
 
@@ -150,31 +142,47 @@ func (w *publicURLResponseWriter) FlushError() error {
 	return http.NewResponseController(w.ResponseWriter).Flush()
 }
 
-// adapt rewrites the header, once. It replaces the slices of values, because the cache may share them.
+// adapt rewrites the header, once.
 func (w *publicURLResponseWriter) adapt(code int) {
-	if w.adapted {
-		return
+	if !w.adapted {
+		w.adapted = true
+		w.editor.edit(code, w.Header())
 	}
-	w.adapted = true
-	h := w.Header()
+}
+
+// A publicURLEditor adapts a response header to the URL that the viewer requested. It adds the reverse proxy's prefix
+// to the paths in redirects and cookies, and the viewer's token to redirects within this edge. The modes never see the
+// result, so the cache cannot store it.
+type publicURLEditor struct{ viewer *proxy.Viewer }
+
+// editEncoded is edit for the header of a hit. Few have a field that it would change.
+func (e publicURLEditor) editEncoded(h proxy.EncodedHeader) proxy.EncodedHeader {
+	if !h.Has("Location") && !h.Has("Content-Location") && !h.Has("Set-Cookie") {
+		return h
+	}
+	return h.Edit(func(fields http.Header) { e.edit(h.Status(), fields) })
+}
+
+// edit replaces the slices of values, because the cache may share them.
+func (e publicURLEditor) edit(code int, h http.Header) {
 	if to := h.Get("Location"); to != "" && code/100 == 3 {
-		if signed := w.withToken(to); signed != to {
+		if signed := e.withToken(to); signed != to {
 			h.Set("Location", signed)
 			cachecontrol.MarkPrivate(h)
 			h.Set("Cache-Control", "private, no-store")
 		}
 	}
-	if w.viewer.Forwarded.Prefix == "" {
+	if e.viewer.Forwarded.Prefix == "" {
 		return
 	}
 	for _, name := range []string{"Location", "Content-Location"} {
 		if to := h.Get(name); to != "" {
-			h.Set(name, w.withPrefix(to))
+			h.Set(name, e.withPrefix(to))
 		}
 	}
 	if cookies := slices.Clone(h["Set-Cookie"]); cookies != nil {
 		for i, c := range cookies {
-			cookies[i] = w.cookieWithPrefix(c)
+			cookies[i] = e.cookieWithPrefix(c)
 		}
 		h["Set-Cookie"] = cookies
 	}
@@ -182,12 +190,12 @@ func (w *publicURLResponseWriter) adapt(code int) {
 
 // withToken adds the credentials from the request's query to a redirect's target, unless that names a host or has
 // credentials of its own.
-func (w *publicURLResponseWriter) withToken(location string) string {
-	token := w.viewer.CredentialQuery()
+func (e publicURLEditor) withToken(location string) string {
+	token := e.viewer.CredentialQuery()
 	u, err := url.Parse(location)
 	// Browsers read a backslash as a slash, and any number of leading slashes as the start of a host.
 	if err != nil || u.Scheme != "" || strings.HasPrefix(location, "//") || strings.Contains(location, `\`) ||
-		token == "" || w.viewer.Taken.Strip(u.RawQuery) != u.RawQuery {
+		token == "" || e.viewer.Taken.Strip(u.RawQuery) != u.RawQuery {
 		return location
 	}
 	target, fragment, hasFragment := strings.Cut(location, "#")
@@ -204,10 +212,10 @@ func (w *publicURLResponseWriter) withToken(location string) string {
 
 // withPrefix adds the prefix to a reference that is an absolute path. An origin that honors X-Forwarded-Prefix has
 // already done so, which shows unless the requested path itself starts like the prefix.
-func (w *publicURLResponseWriter) withPrefix(ref string) string {
-	prefix := w.viewer.Forwarded.Prefix
+func (e publicURLEditor) withPrefix(ref string) string {
+	prefix := e.viewer.Forwarded.Prefix
 	if !strings.HasPrefix(ref, "/") || strings.HasPrefix(ref, "//") ||
-		startsWithPath(ref, prefix) && !startsWithPath(w.viewer.Target, prefix) {
+		startsWithPath(ref, prefix) && !startsWithPath(e.viewer.Target, prefix) {
 		return ref
 	}
 	return prefix + ref
@@ -220,7 +228,7 @@ func startsWithPath(ref, dir string) bool {
 }
 
 // cookieWithPrefix adds the prefix to the Path attribute of a Set-Cookie value.
-func (w *publicURLResponseWriter) cookieWithPrefix(cookie string) string {
+func (e publicURLEditor) cookieWithPrefix(cookie string) string {
 	if strings.HasPrefix(cookie, "__Host-") { // browsers accept it only with Path=/
 		return cookie
 	}
@@ -229,9 +237,9 @@ func (w *publicURLResponseWriter) cookieWithPrefix(cookie string) string {
 		switch name, path, _ := strings.Cut(attribute, "="); {
 		case !strings.EqualFold(strings.TrimSpace(name), "path"):
 		case path == "/":
-			parts[i+1] = name + "=" + w.viewer.Forwarded.Prefix
+			parts[i+1] = name + "=" + e.viewer.Forwarded.Prefix
 		default:
-			parts[i+1] = name + "=" + w.withPrefix(path)
+			parts[i+1] = name + "=" + e.withPrefix(path)
 		}
 	}
 	return strings.Join(parts, ";")

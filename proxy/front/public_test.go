@@ -74,10 +74,10 @@ func TestPublicWriter(t *testing.T) {
 		t.Helper()
 		shared := []string{value} // as with the cache
 		rec := httptest.NewRecorder()
-		w := &publicURLResponseWriter{ResponseWriter: rec, viewer: &proxy.Viewer{
+		w := &publicURLResponseWriter{ResponseWriter: rec, editor: publicURLEditor{&proxy.Viewer{
 			Target: target, Forwarded: proxy.ForwardedURL{Prefix: prefix},
 			Taken: &proxy.ConsumedCredentials{Parameters: []string{"token"}},
-		}}
+		}}}
 		w.Header()[name] = shared
 		w.WriteHeader(http.StatusFound)
 		isPrivate := strings.Contains(rec.Header().Get("Cache-Control"), "no-store")

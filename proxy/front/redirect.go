@@ -16,17 +16,16 @@ func (f *Front) canRedirect(v *proxy.Viewer) bool {
 	return !isEdge && f.cfg.Roster.IsRedirecting() && !roster.IsJustRedirected(v)
 }
 
-// prepareRedirect notes what a redirect of r needs. If r itself follows a redirect, it restores the Origin header that
-// the browser has replaced with "null".
-func (f *Front) prepareRedirect(r *http.Request, rules *httprule.Editor) {
-	v := rules.Viewer
+// prepareRedirect notes what a redirect of r needs.
+func prepareRedirect(r *http.Request, v *proxy.Viewer, site string) {
 	isRead := r.Method == http.MethodGet || r.Method == http.MethodHead
 	follows := isRead && r.Header["Upgrade"] == nil && !cachecontrol.IsFromLowerTier(r.Header)
-	v.Site, v.CanRedirect = rules.Site, follows && v.CanRedirect
-	if rules.Site != httprule.OpaqueSite {
-		return
-	}
-	if site := f.cfg.Roster.SiteOf(v); site != "" {
+	v.Site, v.CanRedirect = site, follows && v.CanRedirect
+}
+
+// restoreSite restores the Origin header that a browser has replaced with "null" because r follows a redirect.
+func (f *Front) restoreSite(r *http.Request, rules *httprule.Editor) {
+	if site := f.cfg.Roster.SiteOf(rules.Viewer); site != "" {
 		r.Header.Set("Origin", site)
 		rules.Site, rules.IsOpaque = site, true
 	}

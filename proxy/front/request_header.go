@@ -22,7 +22,8 @@ const (
 type knownHeader uint8
 
 const (
-	acceptEncodingField knownHeader = iota
+	acceptField knownHeader = iota
+	acceptEncodingField
 	authorizationField
 	cacheControlField
 	cmcdSessionField
@@ -55,6 +56,7 @@ type headerRule struct {
 
 // headerRules is indexed by knownHeader. The first match counts.
 var headerRules = [...]headerRule{
+	acceptField:          {"Accept", plainRequest},
 	acceptEncodingField:  {"Accept-Encoding", plainRequest},
 	authorizationField:   {"Authorization", plainRequest},
 	cacheControlField:    {"Cache-Control", extendedRequest},
