@@ -46,7 +46,6 @@
 package cache
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -70,6 +69,7 @@ import (
 	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/builtin"
 	"weir/proxy/forward"
 	"weir/proxy/hashlru"
 	"weir/proxy/host"
@@ -83,7 +83,7 @@ import (
 type Cache struct {
 	opt      Options
 	reloaded atomic.Pointer[Options] // nil until the first reload; see options
-	env      proxy.Env
+	env      builtin.Env
 	log      *zap.Logger
 	metrics  *metrics
 	id       string // this edge's name in Via and Cache-Status
@@ -119,26 +119,27 @@ var (
 )
 
 // New returns a cache and locks its disk directory. Call Run to start it.
-func New(o Options, env proxy.Env) (*Cache, error) {
+func New(o Options, env proxy.Env) (*Cache, error) { return newCache(o, builtin.Unwrap(env)) }
+
+func newCache(o Options, env builtin.Env) (*Cache, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	env.Neighbors = cmp.Or(env.Neighbors, proxy.NeighborsOf(env.Upstream))
 	machine := host.Memory()
 	o.capMemory(machine, env.Log.Named("cache"))
 	c := &Cache{opt: o, env: env, log: env.Log.Named("cache")}
 	c.id = sharing.EdgePrefix + strings.ToLower(rand.Text()[:10])
 	c.background = newTaskGroup(c.log)
-	c.keys = keys.Config{Host: proxy.OriginsOf(env.Upstream).KeepsHost(), Ignore: o.ignored()}
+	c.keys = keys.Config{Host: env.Origins.KeepsHost(), Ignore: o.ignored()}
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
-	c.uplink = uplink.Of(env.Upstream)
+	c.uplink = env.Uplink
 	c.streams = c.uplink.Streams
 	c.live = live.NewTracker(c.streams, max(int64(o.Memory)/16, 4<<20))
 	c.latest = hashlru.New[string, latestPlaylist](live.MaxStreams)
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(c.streams), verdict.NewTable(), offload.NewMonitor(c.streams)
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
-	c.folders, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
+	c.folders, _ = env.Origins.(search.LocalFiles)
 	c.prefetch = prefetch.New(c.live, &c.keys)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
@@ -215,7 +216,7 @@ func (c *Cache) Ready() error {
 			return proxy.DegradedError("cannot write to the cache directory " + c.opt.Dir)
 		}
 	}
-	if err := proxy.OriginsOf(c.env.Upstream).Usable(); err != nil {
+	if err := c.env.Origins.Usable(); err != nil {
 		return alert.CauseOf(err).Wrap(proxy.DegradedError(err.Error()))
 	}
 	return nil

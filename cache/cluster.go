@@ -114,7 +114,7 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 func (v *viewerRequest) rejectIfPlacedElsewhere() bool {
 	origin := v.req.Header.Get(optional.PlacementHeader)
 	delete(v.req.Header, optional.PlacementHeader)
-	placements, ok := proxy.OriginsOf(v.c.env.Upstream).(optional.Placer)
+	placements, ok := v.c.env.Origins.(optional.Placer)
 	switch {
 	case !ok || !v.isFromPeer():
 	case playlist.Of(v.req.URL.Path).IsManifest():

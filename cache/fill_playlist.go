@@ -15,7 +15,6 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy"
 	"weir/proxy/manifest"
 	"weir/proxy/renumber"
 )
@@ -112,7 +111,7 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 		return
 	}
 	t.c.streams.Add(t.request.Path, text) // the balancer has not seen one that comes from a peer
-	follower, ok := proxy.OriginsOf(t.c.env.Upstream).(renumber.Follower)
+	follower, ok := t.c.env.Origins.(renumber.Follower)
 	if ok && t.playlist.Live() && t.c.env.Neighbors.Edges != nil && sharing.IsFromEdge(t.res.Header) {
 		follower.FollowPlaylist(t.request.httpRequest(t.ctx), t.res, text)
 	}

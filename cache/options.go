@@ -12,6 +12,7 @@ import (
 
 	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/httprule"
 )
 
@@ -62,6 +63,12 @@ const defaultWriteTimeout = 30 * time.Second
 
 // Flags defines the cache's flags. It is the mode's proxy.ModeRegistrar function.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
+	build := BuiltinFlags(fs)
+	return func(env proxy.Env) (proxy.Mode, error) { return build(builtin.Unwrap(env)) }
+}
+
+// BuiltinFlags is Flags for an edge that passes all dependencies explicitly.
+func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
 	fs.Var(&o.Memory, "cache.memory",
 		"`size` of the RAM cache, reduced if it does not fit the machine or container. 0 disables caching")
@@ -89,13 +96,13 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		"a header gets 60s if no other origin and no stale copy could answer")
 	fs.DurationVar(&o.Lag, "cache.lag", defaultWriteTimeout, "write timeout: a viewer that takes longer to receive "+
 		"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
-	return func(env proxy.Env) (proxy.Mode, error) {
+	return func(env builtin.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
 		}
 		o.rules = httprule.Of(fs)
 		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "cache.timeout")
-		return New(*o, env)
+		return newCache(*o, env)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/host"
 	"weir/proxy/httprule"
 	"weir/proxy/pathrule"
@@ -17,6 +18,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"
+	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
 )
@@ -126,6 +128,14 @@ type Options struct {
 
 // Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
+	build := BuiltinFlags(fs)
+	return func(env proxy.Env) (proxy.Mode, error) {
+		return build(builtin.Unwrap(env), vod.LibraryOf(env.Upstream))
+	}
+}
+
+// BuiltinFlags is Flags for an edge that passes all dependencies explicitly. The library may be nil.
+func BuiltinFlags(fs *flag.FlagSet) func(builtin.Env, *VODLibrary) (proxy.Mode, error) {
 	o := &Options{}
 	o.Past, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30
 	o.declareInputFlags(fs)
@@ -136,7 +146,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			"0 never batches")
 	var protocols protocol.Flags
 	protocols.Declare(fs)
-	return func(env proxy.Env) (proxy.Mode, error) {
+	return func(env builtin.Env, library *VODLibrary) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.validate(&protocols)
 		}
@@ -158,7 +168,7 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 		}
 		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
-		return newSplitter(*o, &protocols, env)
+		return newSplitter(*o, &protocols, env, library)
 	}
 }
 

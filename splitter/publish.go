@@ -28,6 +28,7 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 		Rules: rules, IsAsset: isAsset, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
 		Neighbors: env.Neighbors, Log: env.Log, Metrics: env.Metrics, ConnectOrigin: protocol.ConnectOrigin,
 		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
+		Recorder: env.Recorder, Origins: env.Origins,
 	})
 }
 

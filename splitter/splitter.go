@@ -8,7 +8,6 @@
 package splitter
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"net/http"
@@ -20,6 +19,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/builtin"
 	"weir/proxy/moment"
 	"weir/proxy/search"
 	"weir/splitter/flow"
@@ -86,23 +86,21 @@ type (
 
 // New returns a splitter, and binds its UDP ports.
 func New(o Options, node proxy.Env) (*Splitter, error) {
-	return newSplitter(o, o.protocolFlags(), node)
+	return newSplitter(o, o.protocolFlags(), builtin.Unwrap(node), vod.LibraryOf(node.Upstream))
 }
 
-func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, error) {
+func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VODLibrary) (*Splitter, error) {
 	if err := o.validate(flags); err != nil {
 		return nil, err
 	}
 	node.Log = node.Log.Named("splitter")
-	node.Neighbors = cmp.Or(node.Neighbors, proxy.NeighborsOf(node.Upstream))
 	env := &protocol.Dependencies{
 		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
 		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
 		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
-		HasRelay: !o.lacksRelay,
+		HasRelay: !o.lacksRelay, VOD: library,
 	}
 	env.Rules.Store(o.rules)
-	env.VOD = vod.LibraryOf(node.Upstream)
 	pushes, _ := protocol.ParsePushes(o.Push) // validated above
 	if err := setUpUDP(env, o, pushes); err != nil {
 		return nil, err
@@ -117,13 +115,14 @@ func newSplitter(o Options, flags *protocol.Flags, node proxy.Env) (*Splitter, e
 		Neighbors: env.Neighbors, Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0, Rules: env.Rules.Load,
 		PlayerQuery: web.PlayerParameters, Timeout: o.Timeout, EarlyTimeout: o.earlyTimeout,
+		Origins: env.Origins, Catalog: env.Catalog, Uplink: env.Uplink,
 	}
 	s.listing = publish.NewListing(env.Publishers, env.Peers)
 	router := web.Config{
 		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
 		IsVOD: func(string) bool { return false }, Publishing: s.listing,
 	}
-	router.LocalFiles, _ = proxy.OriginsOf(env.Upstream).(search.LocalFiles)
+	router.LocalFiles, _ = env.Origins.(search.LocalFiles)
 	router.Posters, _ = web.ParsePosters(o.Posters) // both have been validated
 	router.EmbedSites, _ = web.ParseEmbedSites(o.EmbedSites)
 	if env.VOD != nil {

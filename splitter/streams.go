@@ -11,6 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
@@ -65,7 +66,9 @@ const (
 // TestSource pulls path from an upstream until it has a frame, the source fails, or ctx is done. The pull has a
 // registry of its own, so it appears in no status, metric or event.
 func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult {
+	found := builtin.Unwrap(proxy.Env{Upstream: from})
 	feeds := live.NewRegistry(live.RegistryConfig{
+		Origins: found.Origins, Catalog: found.Catalog, Uplink: found.Uplink,
 		Pull: s.newPuller().Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
 		Log: s.env.Log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel)), Metrics: prometheus.NewRegistry(),
 	})

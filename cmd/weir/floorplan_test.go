@@ -19,7 +19,7 @@ const (
 		"proxy/declaration proxy/outcome proxy/roster proxy/internal/readiness "
 	contract  = " proxy " + state
 	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest " +
-		"proxy/icecast proxy/uplink "
+		"proxy/icecast proxy/uplink proxy/builtin "
 	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
@@ -50,6 +50,7 @@ var floorPlan = []layer{
 	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
 	{"proxy/httprule proxy/manifest", system + formats + contract + "proxy/forward"},
 	{"proxy/uplink", system + formats + contract + "proxy/manifest"},
+	{"proxy/builtin", system + formats + contract + "proxy/uplink"},
 	{endpoints, system + formats + contract},
 	{services, base},
 

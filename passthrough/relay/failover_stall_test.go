@@ -291,7 +291,7 @@ func TestStallThreshold(t *testing.T) {
 	f := func(what string, dead bool, beats int, limit time.Duration) {
 		t.Helper()
 		l := &upstreamConn{
-			relay: &Relay{Env: proxy.Env{Upstream: goneUpstream{dead: dead}}}, link: &proxy.Link{Origin: "a"},
+			relay: &Relay{origins: goneUpstream{dead: dead}}, link: &proxy.Link{Origin: "a"},
 		}
 		now := time.Now()
 		l.stall.Expect(now)

@@ -114,7 +114,7 @@ func (uc *upstreamConn) startSearch(ctx, connCtx context.Context) {
 	}
 	w.cause = m.cause
 	if errors.Is(m.cause, errDraining) &&
-		!proxy.OriginsOf(uc.relay.Env.Upstream).Others(uc.viewer.rc.Viewer.Path, uc.link.Origin) {
+		!uc.relay.origins.Others(uc.viewer.rc.Viewer.Path, uc.link.Origin) {
 		m.tried.avoid = nil // a hostname's new address has the origin name of the one that it replaces
 	}
 	if errors.Is(m.cause, errStalled) {
@@ -269,7 +269,7 @@ func (uc *upstreamConn) isDraining() bool { return proxy.IsClosed(uc.link.Leave)
 // dead.
 func (uc *upstreamConn) isStalled(now time.Time) bool {
 	d, limit, gone := uc.stall.Silence(now)
-	return d > limit || d > gone && proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin)
+	return d > limit || d > gone && uc.relay.origins.Gone(uc.link.Origin)
 }
 
 // stallGrace returns how long to ignore stalls on the next origin when the sessions leave this one because it stalled.

@@ -245,7 +245,7 @@ func (m *sessionMigration) tryOrigin(ctx, connCtx context.Context) error {
 	if err := m.acquireSlot(bounded, "to "+link.Origin); err != nil {
 		return err
 	}
-	m.tried.isLast = !proxy.OriginsOf(c.relay.Env.Upstream).Others(c.rc.Viewer.Path, m.tried.avoid...)
+	m.tried.isLast = !c.relay.origins.Others(c.rc.Viewer.Path, m.tried.avoid...)
 	if m.tried.isOnlyCandidate() {
 		return m.prepare(ctx)
 	}

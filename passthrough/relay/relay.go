@@ -37,7 +37,9 @@ import (
 
 	"weir/passthrough/failover"
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/forward"
+	"weir/proxy/outcome"
 	"weir/proxy/uplink"
 )
 
@@ -64,6 +66,12 @@ type Options struct {
 
 // Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.ModeRegistrar.
 func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
+	build := BuiltinFlags(fs)
+	return func(env proxy.Env) (proxy.Mode, error) { return build(builtin.Unwrap(env)) }
+}
+
+// BuiltinFlags is Flags for an edge that passes all dependencies explicitly.
+func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999",
 		"UDP port `range` for relayed RTSP viewers, two ports per track and session. When it is exhausted or "+
@@ -76,13 +84,13 @@ func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
 			"latency but several times the CPU")
 	fs.DurationVar(&o.Lag, "passthrough.lag", 30*time.Second,
 		"write timeout: a viewer that accepts no data for this long is disconnected")
-	return func(env proxy.Env) (proxy.Mode, error) {
+	return func(env builtin.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
 		}
 		o.Failover, o.Strict = failover.FromFlags(fs) // registered by package origin
 		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "passthrough.timeout")
-		return New(*o, env)
+		return newRelay(*o, env)
 	}
 }
 
@@ -121,6 +129,8 @@ func (o *Options) ports() (lo, hi int, err error) {
 type Relay struct {
 	opts        Options
 	Env         proxy.Env
+	origins     proxy.Origins
+	recorder    *outcome.Recorder // may be nil
 	log         *zap.Logger
 	metrics     *relayMetrics
 	ports       *portPool        // nil if UDP is disabled
@@ -157,13 +167,17 @@ var (
 )
 
 // New validates the options and returns a Relay. UDP ports are bound later, per session.
-func New(o Options, env proxy.Env) (*Relay, error) {
+func New(o Options, env proxy.Env) (*Relay, error) { return newRelay(o, builtin.Unwrap(env)) }
+
+func newRelay(o Options, env builtin.Env) (*Relay, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
-	r := &Relay{opts: o, Env: env, log: env.Log.Named("relay"), id: newViaID(),
-		epoch: time.Now(), sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{},
-		idle: make(chan struct{}), timeouts: defaultTimeouts, uplink: uplink.Of(env.Upstream)}
+	r := &Relay{
+		opts: o, Env: env.Env, origins: env.Origins, recorder: env.Recorder, uplink: env.Uplink,
+		log: env.Log.Named("relay"), id: newViaID(), epoch: time.Now(), timeouts: defaultTimeouts,
+		sessions: map[string]*session{}, conns: map[*viewerConn]struct{}{}, idle: make(chan struct{}),
+	}
 	r.readBuffers.New = newReadBuffer
 	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{
@@ -292,7 +306,7 @@ func (r *Relay) listSessions() []*session {
 }
 
 // Ready implements [proxy.Part]. It fails if there is no usable origin.
-func (r *Relay) Ready() error { return proxy.OriginsOf(r.Env.Upstream).Usable() }
+func (r *Relay) Ready() error { return r.origins.Usable() }
 
 // Ping implements [proxy.LivenessChecker].
 func (r *Relay) Ping() {

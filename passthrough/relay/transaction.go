@@ -261,7 +261,7 @@ func (uc *upstreamConn) recordError(tx *originTransaction, status int) {
 	rec := outcome.NewRecord(tx.conn.rc.Viewer)
 	rec.Method, rec.Status, rec.Reason, rec.Trace = tx.req.Method, status, outcome.OriginStatus, new(outcome.Trace)
 	rec.Trace.SetSupplier(uc.link.Origin, false)
-	outcome.Of(uc.relay.Env.Gate).Add(&rec)
+	uc.relay.recorder.Add(&rec)
 }
 
 // rewriteResponse returns the viewer's version of an origin's response.

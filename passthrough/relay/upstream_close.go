@@ -44,7 +44,7 @@ func (uc *upstreamConn) onResponseTimeout() {
 // can fail over. A paused session has no media whose absence would start a handover, so a PAUSE or the PLAY after it
 // would otherwise wait for the full timeout.
 func (uc *upstreamConn) shortenResponseTimeout(now time.Time) {
-	if !proxy.OriginsOf(uc.relay.Env.Upstream).Gone(uc.link.Origin) {
+	if !uc.relay.origins.Gone(uc.link.Origin) {
 		return
 	}
 	uc.mu.Lock()

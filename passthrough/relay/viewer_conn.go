@@ -15,7 +15,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/moment"
-	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/wire"
 )
@@ -244,7 +243,7 @@ func (c *viewerConn) refuse(tx *originTransaction, r *proxy.Refusal) {
 	tx.dropSetup()
 	c.relay.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	c.log.Debug("refused", zap.String("method", tx.req.Method), zap.Error(r))
-	outcome.Of(c.relay.Env.Gate).Refuse(c.rc.Viewer, tx.req.Method, r)
+	c.relay.recorder.Refuse(c.rc.Viewer, tx.req.Method, r)
 	res := r.Response(tx.req)
 	if r.Reason == proxy.UnknownFeature {
 		res.Header.Add("Unsupported", strings.Join(unsupportedOptions(tx.req.Header), ", "))

@@ -36,6 +36,7 @@ const (
 type Upstream struct {
 	c          *Cluster
 	next       proxy.Upstream
+	origins    proxy.Origins       // those behind next
 	reach      optional.ReachJudge // may be nil
 	directory  *directory
 	http       *http.Transport
@@ -78,7 +79,8 @@ func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
 		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{}, dials: map[*peerHangDetector]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
-	u.reach, _ = proxy.OriginsOf(next).(optional.ReachJudge)
+	u.origins = proxy.OriginsOf(next)
+	u.reach, _ = u.origins.(optional.ReachJudge)
 	u.directory = newDirectory(c)
 	c.OnChange(u.migrateLinks)
 	c.upstream = u

@@ -164,7 +164,7 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 	out.URL = target
 	proxy.SetPath(out.URL, written)
 	out.Header["Weir-Peer"] = []string{u.c.tokenFor(n, path.Clean(requested))}
-	placements, isPlaced := proxy.OriginsOf(u.next).(optional.Placer)
+	placements, isPlaced := u.origins.(optional.Placer)
 	if isPlaced {
 		out.Header.Set(optional.PlacementHeader, placements.PlacementOf(req))
 	}

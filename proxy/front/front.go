@@ -28,6 +28,7 @@
 package front
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -62,6 +63,9 @@ type Config struct {
 	Estate  *inherit.State                  // inherited listeners; may be nil
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
+
+	// Recorder gets the end of each request. If it is nil, that of Gate does; see [outcome.Of].
+	Recorder *outcome.Recorder
 
 	// Priority is the part of admission control that protects playing viewers from a crowd. It may be nil.
 	Priority optional.ConnPrioritizer
@@ -128,7 +132,8 @@ func New(cfg Config) (*Front, error) {
 	}
 	f := &Front{
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
-		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1), outcomes: outcome.Of(cfg.Gate),
+		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1),
+		outcomes: cmp.Or(cfg.Recorder, outcome.Of(cfg.Gate)),
 	}
 	f.fastHandler, _ = cfg.Handler.(proxy.FastHandler)
 	f.rules.Store(cfg.Rules)

@@ -27,6 +27,7 @@ type listener struct {
 	protocol         string
 	tls              *tls.Config // nil without TLS
 	gate             proxy.Admitter
+	outcomes         *outcome.Recorder // may be nil
 	priority         optional.ConnPrioritizer
 	firstByteTimeout time.Duration
 	idleTimeout      time.Duration
@@ -65,7 +66,7 @@ func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener,
 		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr,
 			errors.Unwrap(err), strings.TrimSuffix(protocol, "-tcp"))
 	}
-	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate,
+	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate, outcomes: f.outcomes,
 		priority: f.cfg.Priority, firstByteTimeout: f.cfg.FirstByte, unqueued: rate.NewLimiter(1, unqueuedBurst),
 		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
 	ln.pending = newPendingConns(ln)
@@ -248,7 +249,7 @@ func (l *listener) checkGate(c net.Conn, remote net.Addr) (*conn, *proxy.Refusal
 func (l *listener) countRefusal(client netip.AddrPort, err error) {
 	l.refused.Add(1)
 	protocol := strings.TrimSuffix(strings.TrimSuffix(l.protocol, "-tcp"), "s") // as in Viewer.Protocol
-	outcome.Of(l.gate).Refuse(&proxy.Viewer{Addr: client, Protocol: protocol}, "", err)
+	l.outcomes.Refuse(&proxy.Viewer{Addr: client, Protocol: protocol}, "", err)
 }
 
 func addrPort(a net.Addr) netip.AddrPort {

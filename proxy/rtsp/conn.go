@@ -163,7 +163,8 @@ func (c *Conn) handleRequest(ctx context.Context, req *wire.Request) error {
 // refuse sends an error response. It returns errTooManyFailures if the connection should be closed.
 func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.server.Refused(r.Reason)
-	outcome.Of(c.server.Gate).Refuse(cmp.Or(c.denied, c.viewer), req.Method, r)
+	recorder := cmp.Or(c.server.Recorder, outcome.Of(c.server.Gate))
+	recorder.Refuse(cmp.Or(c.denied, c.viewer), req.Method, r)
 	c.denied = nil
 	c.debug("request refused", zap.String("method", req.Method), zap.Error(r))
 	res := r.Response(req)

@@ -31,6 +31,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/sdp"
 	"weir/proxy/udp"
 	"weir/proxy/wire"
@@ -108,6 +109,9 @@ type Server struct {
 	Refused func(proxy.Reason) // called for each refused request
 	Garbled func()             // called for each invalid RTCP datagram
 	UDP     *udp.Pair          // server ports for RTP and RTCP; nil disables UDP
+
+	// Recorder gets the refused requests. If it is nil, that of Gate does; see [outcome.Of].
+	Recorder *outcome.Recorder
 
 	orphanTimeout atomic.Int64 // nanoseconds
 

@@ -34,6 +34,8 @@ type Feed struct {
 	StreamKey
 	Log             *zap.Logger
 	Upstream        proxy.Upstream       // where to pull from
+	Origins         proxy.Origins        // those behind Upstream
+	Catalog         stream.Catalog       // their streams
 	proxy.Neighbors                      // zero for a channel or a publisher's input, which are not shared
 	Asset           string               // for a near-VOD channel, the path of its VOD asset
 	LoginRefusedAt  time.Time            // when a refused login last turned a viewer of the path away
@@ -111,6 +113,7 @@ func newUnlistedFeed(r *Registry, k StreamKey) *Feed {
 		StreamKey: k, Log: r.cfg.Log.With(zap.String("path", k.Path)), Upstream: r.cfg.Upstream, reg: r,
 		opened: make(chan struct{}), silent: make(chan struct{}), viewers: newViewerSet(),
 		state: Opening, since: time.Now(), stateChanged: make(chan struct{}), Neighbors: r.cfg.Neighbors,
+		Origins: r.origins, Catalog: r.catalog,
 	}
 	if name, isInput := strings.CutPrefix(f.Query, inputQuery); isInput {
 		f.Log = f.Log.With(zap.String("input", name))
@@ -121,10 +124,17 @@ func newUnlistedFeed(r *Registry, k StreamKey) *Feed {
 		f.Upstream = responseUpstream{f.Upstream}
 	} else if r.cfg.Channel != nil {
 		if asset, up := r.cfg.Channel(f.Path); up != nil {
-			f.Asset, f.Upstream, f.Neighbors = asset, up, proxy.Neighbors{}
+			f.Asset = asset
+			f.leaveOrigins(up)
 		}
 	}
 	return f
+}
+
+// leaveOrigins makes a new feed pull from an upstream that has neither origins nor neighbors.
+func (f *Feed) leaveOrigins(up proxy.Upstream) {
+	f.Upstream, f.Neighbors = up, proxy.Neighbors{}
+	f.Origins, f.Catalog = proxy.NoOrigins{}, NoCatalog{}
 }
 
 func newFeed(r *Registry, req feedOpenRequest) *Feed {
@@ -194,7 +204,7 @@ func (f *Feed) Detach() {
 // MarkUp records that the attached source is playing. The first call opens the feed to the waiting viewers.
 func (f *Feed) MarkUp(from Origin) {
 	f.reg.Metrics.pulls.Inc()
-	isConfigured := proxy.OriginsOf(f.Upstream).Source(f.Path)
+	isConfigured := f.Origins.Source(f.Path)
 	if f.isOpening() {
 		f.Counters = f.reg.paths.acquire(f.Path)
 	}
@@ -380,5 +390,5 @@ func (f *Feed) isOrphaned() bool {
 	f.mu.Lock()
 	wasConfigured := f.isConfigured
 	f.mu.Unlock()
-	return wasConfigured && !proxy.OriginsOf(f.Upstream).Source(f.Path)
+	return wasConfigured && !f.Origins.Source(f.Path)
 }

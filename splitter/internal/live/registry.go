@@ -12,6 +12,7 @@
 package live
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -48,7 +49,11 @@ type RegistryConfig struct {
 	Log      *zap.Logger
 	Metrics  prometheus.Registerer
 
-	Neighbors proxy.Neighbors // of the feeds that are pulled from Upstream
+	// These belong to Upstream, and may be zero.
+	Neighbors proxy.Neighbors
+	Origins   proxy.Origins
+	Catalog   stream.Catalog
+	Uplink    *uplink.Scheduler
 
 	Timeout      time.Duration // how long a request waits for silent origins
 	EarlyTimeout time.Duration // the same for AwaitFor
@@ -111,9 +116,11 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 	if cfg.Publishing == nil {
 		cfg.Publishing = noPublishing{}
 	}
+	cfg.Origins = cmp.Or[proxy.Origins](cfg.Origins, proxy.NoOrigins{})
+	cfg.Catalog = cmp.Or[stream.Catalog](cfg.Catalog, NoCatalog{})
 	r := &Registry{
-		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: proxy.OriginsOf(cfg.Upstream), allowances: newAllowances(),
-		catalog: CatalogOf(cfg.Upstream), uplink: uplink.Of(cfg.Upstream),
+		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: cfg.Origins, allowances: newAllowances(),
+		catalog: cfg.Catalog, uplink: cmp.Or(cfg.Uplink, uplink.New()),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
 		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
 		verdicts: newVerdictSet(), checks: make(chan func(context.Context)), stopped: make(chan struct{}),
@@ -301,7 +308,10 @@ func (r *Registry) findOrAdd(req feedOpenRequest) (f *Feed, isNew bool, err erro
 	if pending, err := r.makeRoom(req); err != nil {
 		return pending, false, err
 	}
-	if f = newFeed(r, req); upstream != nil {
+	f = newFeed(r, req)
+	if upstream != nil && f.IsInput() {
+		f.leaveOrigins(upstream)
+	} else if upstream != nil {
 		f.Upstream, f.Neighbors = upstream, neighbors
 	}
 	r.feeds[f.Path] = append(slices.DeleteFunc(r.feeds[f.Path], func(o *Feed) bool { return o == old }), f)

@@ -52,6 +52,3 @@ func (u responseUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*p
 	w.HTTP = true
 	return u.Upstream.DialRTSP(ctx, w)
 }
-
-// Unwrap implements proxy.UpstreamWrapper.
-func (u responseUpstream) Unwrap() proxy.Upstream { return u.Upstream }

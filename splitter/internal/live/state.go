@@ -38,7 +38,7 @@ func ReasonOf(err error) stream.FailureReason {
 
 // trackerOf returns the tracker that the upstream reports its health checks to, or else a new one.
 func trackerOf(cfg RegistryConfig) *stream.StateTracker {
-	if tracker := CatalogOf(cfg.Upstream).Streams(); tracker != nil {
+	if tracker := cfg.Catalog.Streams(); tracker != nil {
 		return tracker
 	}
 	return stream.NewStateTracker(cfg.Log, nil)

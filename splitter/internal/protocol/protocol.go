@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/httprule"
 	"weir/proxy/pathrule"
 	"weir/splitter/internal/diagnose"
@@ -78,7 +79,8 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			s.RTSP = rtsp.NewServer(rtsp.Config{
 				Feeds: e.Feeds, VOD: e.VOD, Next: e.Next, Gate: e.Gate, Log: e.Log, Metrics: e.Metrics,
-				Start: e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
+				Recorder: e.Recorder,
+				Start:    e.Start, WriteTimeout: e.WriteTimeout, ReconnectTimeout: e.ReconnectTimeout, UDP: e.UDP,
 				Losses: e.Losses, Multicast: e.Multicast, Publishers: e.Publishers, Archive: e.Timeshift,
 				HasRelay: e.HasRelay,
 			})
@@ -98,7 +100,7 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			progressive.Register(progressive.Config{
 				Feeds: e.Feeds, Router: e.Router, Archive: e.Timeshift, WriteTimeout: e.WriteTimeout, Log: e.Log,
-				Upstream: e.Upstream, Gate: e.Gate, Rules: e.Rules.Load,
+				Upstream: e.Upstream, Origins: e.Origins, Gate: e.Gate, Rules: e.Rules.Load,
 			})
 			s.runners = append(s.runners, func(ctx context.Context) { e.Timeshift.RecordTransport(ctx, e.Feeds) })
 		},
@@ -149,6 +151,7 @@ var protocols = []registration{
 		serve: func(e *Dependencies, s *Servers) {
 			server := rtmp.NewServer(rtmp.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
+				Recorder: e.Recorder,
 			})
 			s.ByProtocol["rtmp"] = proxy.ProtocolServer{ServeConn: server.ServeConn}
 		},
@@ -183,6 +186,7 @@ var protocols = []registration{
 			s.preparePush = append(s.preparePush, s.SRT.AddPush)
 			server := srt.NewServer(s.flags.SRT.Apply(srt.Config{
 				Feeds: e.Feeds, Publishers: e.Publishers, Gate: e.Gate, Log: e.Log, WriteTimeout: e.WriteTimeout,
+				Recorder:    e.Recorder,
 				Connections: s.SRT,
 			}))
 			s.ByProtocol["srt"] = proxy.ProtocolServer{ServePackets: server.ServePackets}
@@ -229,7 +233,7 @@ func (f *Flags) Validate() (err error) {
 
 // Dependencies is what the splitter offers its protocols. Each takes the parts that it needs into a Config of its own.
 type Dependencies struct {
-	proxy.Env
+	builtin.Env
 	Feeds      *live.Registry
 	Publishers *publish.Hub
 	Router     *web.Router

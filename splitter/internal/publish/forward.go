@@ -67,7 +67,7 @@ func (h *Hub) forwardedKey(v *proxy.Viewer) live.StreamKey {
 // noteHost warns once if encoders use several host names, and origins get none of them.
 func (h *Hub) noteHost(v *proxy.Viewer) {
 	name := strings.ToLower(live.HostName(v))
-	if name == "" || proxy.OriginsOf(h.cfg.Upstream).KeepsHost() {
+	if name == "" || h.cfg.Origins.KeepsHost() {
 		return
 	}
 	h.firstHost.CompareAndSwap(nil, &name)
@@ -83,7 +83,7 @@ func newForwarder(p *Publisher, v *proxy.Viewer) *forwarder {
 	h := p.hub
 	h.noteHost(v)
 	target := &push.OriginTarget{
-		Upstream: h.cfg.Upstream, Placements: h.placements, Connections: &h.connections,
+		Upstream: h.cfg.Upstream, Origins: h.cfg.Origins, Placements: h.placements, Connections: &h.connections,
 		StreamKey: h.forwardedKey(v), IsTrusted: v.CanWrite, PauseTimeout: h.cfg.Timeout,
 	}
 	login := http.Request{Header: http.Header{"Authorization": {v.Authorization}}} // empty if it was for Weir

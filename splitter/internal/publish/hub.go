@@ -52,7 +52,9 @@ type Config struct {
 	Open      live.OpenSourceFunc    // for Hub.Inherit
 	IsAsset   func(path string) bool // reports whether -vod maps a path; may be nil
 	Gate      proxy.Admitter
-	Upstream  proxy.Upstream // dials other edges, and origins
+	Recorder  *outcome.Recorder // may be nil
+	Upstream  proxy.Upstream    // dials other edges, and origins
+	Origins   proxy.Origins     // those behind Upstream; may be nil
 	Neighbors proxy.Neighbors
 	Log       *zap.Logger
 	Metrics   prometheus.Registerer
@@ -99,6 +101,7 @@ var _ live.Publishing = (*Hub)(nil)
 
 // NewHub returns a hub without publishers, and registers its metrics.
 func NewHub(cfg Config) *Hub {
+	cfg.Origins = cmp.Or[proxy.Origins](cfg.Origins, proxy.NoOrigins{})
 	h := &Hub{
 		cfg: cfg, rules: cfg.Rules.Index(), metrics: newMetrics(cfg.Metrics), fallbacks: newFallbackLimiter(),
 		byPath: map[string][]*Publisher{}, selectors: map[string]*selector{}, directory: cfg.Neighbors.Directory,
@@ -179,7 +182,7 @@ func (h *Hub) refuse(v *proxy.Viewer, err error) error {
 	h.metrics.refused.WithLabelValues(string(r.Reason)).Inc()
 	h.NoteRefusal(v, err)
 	if v.Method != http.MethodPost { // WHIP's refusal is recorded with its HTTP response
-		outcome.Of(h.cfg.Gate).Refuse(v, "PUBLISH", err)
+		h.cfg.Recorder.Refuse(v, "PUBLISH", err)
 	}
 	return &r
 }

@@ -81,6 +81,7 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 		n := &node{t: t, logs: logs, isUpgraded: up.isUpgraded, stall: up.stall}
 		n.Hub = publish.NewHub(publish.Config{
 			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
+			Origins: proxy.OriginsOf(up),
 			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
 			IsAsset: func(path string) bool { return strings.HasPrefix(path, "/live/vod/") },
 			Pull: func(ctx context.Context, f *live.Feed) error {

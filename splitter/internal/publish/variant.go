@@ -95,9 +95,6 @@ type variantUpstream struct {
 	feeds *live.Registry
 }
 
-// Unwrap implements proxy.UpstreamWrapper.
-func (u variantUpstream) Unwrap() proxy.Upstream { return u.Upstream }
-
 // DialRTSP implements proxy.Upstream.
 func (u variantUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if whole := u.feeds.Active(live.StreamKey{Path: w.Path}); whole != nil && w.Edge == "" {

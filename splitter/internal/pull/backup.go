@@ -39,12 +39,12 @@ type sourceOriginKey struct{ path, origin string }
 
 // sourceOrigins returns the origins of the feed's source in order of preference, or nil unless it has backups.
 func (p *reconnectSupervisor) sourceOrigins() []source.FailoverOrigin {
-	return live.CatalogOf(p.feed.Upstream).SourceOrigins(p.feed.Path)
+	return p.feed.Catalog.SourceOrigins(p.feed.Path)
 }
 
 // isSource reports whether the feed's path is that of a -source.
 func (p *reconnectSupervisor) isSource() bool {
-	return proxy.OriginsOf(p.feed.Upstream).Source(p.feed.Path)
+	return p.feed.Origins.Source(p.feed.Path)
 }
 
 func (p *reconnectSupervisor) hasBackups() bool { return p.sourceOrigins() != nil }

@@ -390,7 +390,7 @@ func isRemoteError(err error) bool {
 
 // hasAlternative reports whether the path has a healthy origin or peer besides those named.
 func (p *reconnectSupervisor) hasAlternative(than ...string) bool {
-	return proxy.OriginsOf(p.feed.Upstream).Others(p.feed.Path, than...)
+	return p.feed.Origins.Others(p.feed.Path, than...)
 }
 
 // login returns the backoff for the session's server, and its login there.
@@ -406,7 +406,7 @@ func (s *upstreamSession) login() (*login.Backoff, login.Attempt) {
 func (s *upstreamSession) awaitLogin(ctx context.Context) (end func(hasWorked bool), err error) {
 	backoff, attempt := s.login()
 	f := s.sup.feed
-	attempt.IsBackground = f.IsTimeshifted() || slices.Contains(proxy.OriginsOf(f.Upstream).Always(), f.Path)
+	attempt.IsBackground = f.IsTimeshifted() || slices.Contains(f.Origins.Always(), f.Path)
 	end, err = backoff.Await(ctx, attempt)
 	if err != nil && !live.IsLoginRefused(err) { // that of a health check
 		err = &proxy.Refusal{Reason: proxy.OriginRefused, Err: err}

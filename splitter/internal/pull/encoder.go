@@ -16,7 +16,7 @@ import (
 // mayHaveStalledEncoder reports whether a stall of the session may be that of an encoder.
 func (s *upstreamSession) mayHaveStalledEncoder() bool {
 	p := s.sup
-	return s.isRTMPOrigin() && p.feed.Successor() == nil && !proxy.OriginsOf(p.feed.Upstream).Gone(s.link.Origin)
+	return s.isRTMPOrigin() && p.feed.Successor() == nil && !p.feed.Origins.Gone(s.link.Origin)
 }
 
 // outwaitEncoder searches the other origins while old is stalled. It returns the connection that has replaced old, or

@@ -8,6 +8,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/proxytest"
 	"weir/proxy/stream"
 	"weir/splitter/internal/live"
@@ -87,7 +88,9 @@ func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
 
 // newTestSupervisor returns a supervisor of /cam, whose feed is in no registry.
 func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
+	found := builtin.Unwrap(proxy.Env{Upstream: up})
 	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
+		Origins: found.Origins, Catalog: cmp.Or[stream.Catalog](found.Catalog, live.NoCatalog{}),
 		StreamKey: live.StreamKey{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
 		Progress: stream.NewStateTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
 	})

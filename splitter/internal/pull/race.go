@@ -58,7 +58,7 @@ type raceEntry struct {
 
 // mayUseRTMP reports whether the feed's origins include an RTMP server.
 func (p *reconnectSupervisor) mayUseRTMP() bool {
-	pools, ok := proxy.OriginsOf(p.feed.Upstream).(search.RTMPPools)
+	pools, ok := p.feed.Origins.(search.RTMPPools)
 	return ok && !p.feed.IsResponse() && pools.PullsOverRTMP(p.feed.Path)
 }
 

@@ -3,7 +3,6 @@ package pull
 import (
 	"context"
 
-	"weir/proxy"
 	"weir/proxy/optional"
 )
 
@@ -11,7 +10,7 @@ import (
 // then gives up its claim, and asks only other edges.
 func (p *reconnectSupervisor) describeWithinReach(ctx context.Context) (*upstreamSession, error) {
 	f := p.feed
-	judge, ok := proxy.OriginsOf(f.Upstream).(optional.ReachJudge)
+	judge, ok := f.Origins.(optional.ReachJudge)
 	if !ok || f.Directory == nil || p.checked != nil {
 		return p.describeAnywhere(ctx)
 	}

@@ -69,7 +69,7 @@ func (p *reconnectSupervisor) reconnect(ctx context.Context) *upstreamSession {
 		conn, err := p.redial(ctx)
 		p.feed.NoteFailure(credential, err)
 		if err != nil && ctx.Err() == nil {
-			p.end.noteRedial(err, proxy.OriginsOf(p.feed.Upstream).Gone)
+			p.end.noteRedial(err, p.feed.Origins.Gone)
 		}
 		p.logLoss(p.feed.IsOver())
 		reportSilence()

@@ -149,7 +149,7 @@ func answerInPlaceOf(err error) search.Answer {
 // unless the edge has sent none, or the origin has checked a key in the viewer's query.
 func (s *upstreamSession) forViewers(err error) error {
 	if s.isRTMPOrigin() {
-		err = live.ExplainHandshake(proxy.OriginsOf(s.sup.feed.Upstream), s.link.Origin, err)
+		err = live.ExplainHandshake(s.sup.feed.Origins, s.link.Origin, err)
 	}
 	isAnonymous := s.link.URL.User == nil
 	isViewerRefused := isAnonymous || s.sup.feed.OriginQuery() != "" || s.sup.feed.HasCredential()

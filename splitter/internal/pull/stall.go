@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"time"
 
-	"weir/proxy"
 	"weir/splitter/internal/live"
 )
 
@@ -256,7 +255,7 @@ func (s *upstreamSession) checkStall(start, now time.Time) error {
 	if s.isPeer() {
 		limit, gone = max(limit, minPeerStall), max(limit, minPeerStall)
 	}
-	if d <= limit && (d <= gone || !proxy.OriginsOf(s.sup.feed.Upstream).Gone(s.link.Origin)) ||
+	if d <= limit && (d <= gone || !s.sup.feed.Origins.Gone(s.link.Origin)) ||
 		!s.hasAlternative() {
 		return nil
 	}

@@ -106,6 +106,7 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 				return l, err
 			}
 			p.feed.Upstream = &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: dial}, hasOther: other}
+			p.feed.Origins = proxy.OriginsOf(p.feed.Upstream)
 			conn, err := p.describe(t.Context())
 			if err != nil {
 				t.Fatal(err)

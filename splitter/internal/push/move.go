@@ -55,7 +55,7 @@ func (t *OriginTarget) move(ctx context.Context, from, to string) {
 // that it had, so the stream has to be published once more.
 func (t *OriginTarget) awaitRecovery(ctx context.Context, hung disconnect) bool {
 	for time.Since(hung.at) < recoveryTimeout && proxy.Sleep(ctx, recoveryInterval) {
-		if !proxy.OriginsOf(t.Upstream).Gone(hung.origin) && t.opensSessions(ctx, hung.origin) {
+		if !t.Origins.Gone(hung.origin) && t.opensSessions(ctx, hung.origin) {
 			// It first reads the backlog of the old connection, or has to time that out.
 			return proxy.Sleep(ctx, max(recoveryInterval, busyTimeout-time.Since(hung.at)))
 		}

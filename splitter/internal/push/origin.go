@@ -79,6 +79,7 @@ func Rejection(why proxy.Reason, text string) error {
 // its other methods.
 type OriginTarget struct {
 	Upstream    proxy.Upstream
+	Origins     proxy.Origins // those behind Upstream
 	Connect     ConnectFunc
 	Placements  *Placements
 	Connections *Connections
@@ -246,7 +247,7 @@ func (t *OriginTarget) publishAt(ctx context.Context, link *proxy.Link, publish 
 // application, which the encoder may have invented.
 func (t *OriginTarget) connect(ctx context.Context, link *proxy.Link) (*originConn, error) {
 	timeout := publishTimeout
-	if proxy.OriginsOf(t.Upstream).Others(t.Path, link.Origin) {
+	if t.Origins.Others(t.Path, link.Origin) {
 		timeout = handshakeTimeout
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -258,7 +259,7 @@ func (t *OriginTarget) connect(ctx context.Context, link *proxy.Link) (*originCo
 	}
 	if err != nil {
 		link.Close()
-		return nil, live.ExplainHandshake(proxy.OriginsOf(t.Upstream), link.Origin, err)
+		return nil, live.ExplainHandshake(t.Origins, link.Origin, err)
 	}
 	return &originConn{OriginSession: session, link: link}, nil
 }
@@ -345,7 +346,7 @@ func (t *OriginTarget) sendOn(ctx context.Context, c *originConn, f *live.Feed, 
 // watchHealth returns errOriginGone once the stream is better off on a new connection, or nil when ctx is done. An
 // origin that answers pings keeps its streams, even if it takes no new connections and so fails its health checks.
 func (t *OriginTarget) watchHealth(ctx context.Context, c *originConn) error {
-	origins, aliveAt := proxy.OriginsOf(t.Upstream), time.Now()
+	origins, aliveAt := t.Origins, time.Now()
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, healthInterval) {
 		state := c.Liveness()
 		if state != Stalled {

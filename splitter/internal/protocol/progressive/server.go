@@ -38,6 +38,7 @@ type Config struct {
 
 	// These are for the responses of HTTP origins, which are not shared if Upstream is nil.
 	Upstream proxy.Upstream
+	Origins  proxy.Origins
 	Gate     proxy.Admitter
 	Rules    func() *httprule.Set
 }

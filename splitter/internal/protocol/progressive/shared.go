@@ -89,7 +89,7 @@ func (s *responseSharer) mayShare(r *http.Request) bool {
 	default:
 		ttl, isSet := s.Rules().AppendMatches(nil, path).TTL()
 		isBypassed := isSet && ttl == 0
-		return !isBypassed && !proxy.OriginsOf(s.Upstream).KeepsHost()
+		return !isBypassed && !s.Origins.KeepsHost()
 	}
 	return false
 }

@@ -6,7 +6,6 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
@@ -41,7 +40,7 @@ func (s *Server) play(ctx context.Context, d *dialog) error {
 	if err = s.join(ctx, p, v); err == nil {
 		return errDone
 	}
-	outcome.Of(s.cfg.Gate).Refuse(v, v.Method, err)
+	s.cfg.Recorder.Refuse(v, v.Method, err)
 	if p.to.Send(encodeFor(p.streamID, playRefusal(err))) == nil {
 		proxy.Sleep(ctx, s.cfg.WriteTimeout) // as in refuse
 	}

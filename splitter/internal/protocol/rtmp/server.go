@@ -12,6 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
 )
@@ -36,6 +37,7 @@ type Config struct {
 	Feeds        *live.Registry
 	Publishers   *publish.Hub
 	Gate         proxy.Admitter
+	Recorder     *outcome.Recorder // may be nil
 	Log          *zap.Logger
 	WriteTimeout time.Duration // how long a viewer may accept no data
 }

@@ -16,7 +16,6 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
 	"weir/proxy/rtp"
 	"weir/proxy/rtsp"
 	"weir/proxy/sdp"
@@ -65,7 +64,7 @@ func (s *Server) serveRecord(ctx context.Context, rc *proxy.RTSPConn) {
 	}
 	if err != nil {
 		s.cfg.Publishers.NoteRefusal(rc.Viewer, err)
-		outcome.Of(s.cfg.Gate).Refuse(rc.Viewer, rc.First.Method, badRecordRequest(err))
+		s.cfg.Recorder.Refuse(rc.Viewer, rc.First.Method, badRecordRequest(err))
 		c.respond(rc.First, nil, badRecordRequest(err)) //nolint:errcheck // closing anyway
 		return
 	}

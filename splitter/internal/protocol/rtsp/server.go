@@ -22,6 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/outcome"
 	"weir/proxy/rtsp"
 	"weir/proxy/udp"
 	"weir/splitter/internal/election"
@@ -42,6 +43,7 @@ type Config struct {
 	Next       proxy.Handler      // gets the connections for other recordings, and for backchannels
 	HasRelay   bool               // Next leads to the mode passthrough
 	Gate       proxy.Admitter
+	Recorder   *outcome.Recorder // may be nil
 	Log        *zap.Logger
 	Metrics    prometheus.Registerer
 
@@ -92,6 +94,7 @@ func NewServer(cfg Config) *Server {
 	s.batches.New = func() any { return netio.NewBatch(cfg.UDP) }
 	s.scratch.New = func() any { return new(make([]byte, 0, maxCopyBytes+udp.MaxPayload)) }
 	s.Sessions.User, s.Sessions.Gate, s.Sessions.Log = streamResolver{s}, cfg.Gate, cfg.Log
+	s.Sessions.Recorder = cfg.Recorder
 	s.Sessions.Refused, s.Sessions.Garbled = cfg.Feeds.Metrics.CountRefused, s.metrics.garbled.Inc
 	if cfg.UDP != nil {
 		s.Sessions.UDP = cfg.UDP.Pair

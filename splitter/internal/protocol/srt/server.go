@@ -45,6 +45,7 @@ type Config struct {
 	Publishers   *publish.Hub
 	Connections  *Connections
 	Gate         proxy.Admitter
+	Recorder     *outcome.Recorder // may be nil
 	Log          *zap.Logger
 	WriteTimeout time.Duration // how long a viewer may accept no data
 	Latency      time.Duration
@@ -116,7 +117,7 @@ func (s *Server) recordRefusal(v *proxy.Viewer, err error) {
 	case reason == proxy.NotFound, reason == proxy.NoOrigin:
 		v = outcome.WithoutKey(v)
 	}
-	outcome.Of(s.cfg.Gate).Refuse(v, v.Method, err)
+	s.cfg.Recorder.Refuse(v, v.Method, err)
 }
 
 // isHandshakeError reports whether err rejects the caller's own handshake, and not that of a source.
