@@ -144,6 +144,18 @@ func (c *FlagConfig) Source(name string) string {
 // IsFromFile reports whether the configuration file decides a flag's value, if it has the flag.
 func (c *FlagConfig) IsFromFile(name string) bool { return c.overriddenBy(name) == "" }
 
+// TextsInFile returns the values that the configuration file has set a flag to.
+func (c *FlagConfig) TextsInFile(name string) (texts []string) {
+	for _, s := range c.Settings {
+		if s.Name == name && c.IsFromFile(name) {
+			for _, v := range s.Values {
+				texts = append(texts, v.Text)
+			}
+		}
+	}
+	return texts
+}
+
 const commandLine = "command line"
 
 // overriddenBy returns commandLine or the environment variable that sets a flag, or "" if neither does.

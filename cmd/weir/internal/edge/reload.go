@@ -83,7 +83,17 @@ type effectiveFlag struct {
 	flag         *flag.Flag
 	shown        string // the value without secrets
 	source       string
-	needsRestart bool // the configuration has a newer value, which needs a restart
+	texts        []string // its values in the configuration file
+	needsRestart bool     // the configuration has a newer value, which needs a restart
+}
+
+// isSame reports whether the flag f of another configuration has the same value. A flag.Func has none, so its texts
+// count. Only those in the file can change.
+func (e effectiveFlag) isSame(f *flag.Flag, c *Config) bool {
+	if reflect.TypeOf(f.Value).Kind() == reflect.Func {
+		return slices.Equal(e.texts, c.TextsInFile(f.Name))
+	}
+	return reflect.DeepEqual(e.flag.Value, f.Value) // String would hide passwords and options
 }
 
 // A reloadResult is the response of POST /config/reload. It has the flags' original names, which clients depend on.
@@ -177,11 +187,12 @@ func (r *configReloader) watch(ctx context.Context) {
 func (r *configReloader) compare(next *Config) (changed, restart []string) {
 	changed, restart = []string{}, []string{}
 	next.Flags.VisitAll(func(f *flag.Flag) {
-		switch {
-		case reflect.DeepEqual(r.effective[f.Name].flag.Value, f.Value): // String would hide passwords and options
-		case isReloadable(f.Name):
+		if r.effective[f.Name].isSame(f, next) {
+			return
+		}
+		if isReloadable(f.Name) {
 			changed = append(changed, f.Name)
-		default:
+		} else {
 			restart = append(restart, f.Name)
 		}
 	})
@@ -229,7 +240,9 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 			r.effective[f.Name] = old
 			return
 		}
-		r.effective[f.Name] = effectiveFlag{flag: f, shown: next.redactedValue(f), source: next.Source(f.Name)}
+		r.effective[f.Name] = effectiveFlag{
+			flag: f, shown: next.redactedValue(f), source: next.Source(f.Name), texts: next.TextsInFile(f.Name),
+		}
 	})
 	r.recordSharedSettings(next)
 }

@@ -20,6 +20,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/state"
+	"weir/proxy"
 	"weir/proxy/proxytest"
 )
 
@@ -91,6 +92,30 @@ func TestReloadAppliesOnlyChanges(t *testing.T) {
 		t.Errorf("the log's level is %v", r.level.Level())
 	}
 	f("", "cache.prefetch", "log.level", "origin")
+}
+
+func TestReloadComparesTheTextsOfAFuncFlag(t *testing.T) {
+	read := func(text string) *Config {
+		c := NewCustomConfig("weir", cli.Modes{"own": func(fs *flag.FlagSet) proxy.ModeBuilder {
+			fs.Func("own.name", "", func(string) error { return nil })
+			return nil
+		}})
+		proxytest.Must(t, c.Parse([]string{"-config", proxytest.File(t, "weir.yaml", []byte(text))}))
+		return c
+	}
+	f := func(before, after string, want ...string) {
+		t.Helper()
+		r := &configReloader{effective: map[string]effectiveFlag{}}
+		r.recordEffective(read(before), reloadResult{})
+		_, restart := r.compare(read(after))
+		if got := slices.DeleteFunc(restart, func(name string) bool { return name == "config" }); !slices.Equal(got, want) {
+			t.Errorf("from %q to %q: %q need a restart", before, after, got)
+		}
+	}
+	f("", "")
+	f("own.name: a", "\nown:\n  name: a")
+	f("own.name: a", "own.name: b", "own.name")
+	f("own.name: a", "", "own.name")
 }
 
 // A reload detects a change in every flag, even in a part that the flag's String method hides, such as a password.
