@@ -1,11 +1,21 @@
-// Package proxy defines the interfaces between Weir's components.
+// Package proxy defines the interfaces between Weir's components. To write a mode, you need ten of its names:
 //
-// A Mode serves viewers (Handler) and works in the background (Part). It passes requests that it does not handle to the
-// next mode (Env.Next), and fetches media from an Upstream. Components know each other only through these types, and
-// cmd/weir wires them together.
+//   - [ModeRegistrar] declares the mode's flags, and returns a ModeBuilder.
+//   - [ModeBuilder] validates the flags, and creates the Mode.
+//   - [Env] holds what the builder gets: the next mode, admission control, the origins, a logger and metrics.
+//   - [Mode] is a Handler that also runs in the background, and has a status.
+//   - [Handler] serves an HTTP request or an RTSP connection, or passes it to Env.Next.
+//   - [PathDeclarer] lets the requests for other paths skip the mode.
+//   - [FastHandler] lets a mode that sees every request keep the fast path.
+//   - [ViewerFrom] returns the client of a request, with its address and user.
+//   - [AdmitHTTP] applies the viewer limits, and returns a Ticket.
+//   - [Ticket] counts the bytes sent, and holds the viewer's slot until it is closed.
 //
-// The package also has no-op implementations (Open, Alone, Refuse) and the functions that must behave the same
-// everywhere, such as CleanPath and Redact. It opens no sockets, reads no flags, and starts goroutines only in Fetch.
+// The example shows a whole mode, and docs/guides/custom-mode.md builds one into a program.
+//
+// Components know each other only through this package's types, and cmd/weir wires them together. The package also has
+// no-op implementations (Open, Alone, Refuse) and the functions that must behave the same everywhere, such as CleanPath
+// and Redact. It opens no sockets, reads no flags, and starts goroutines only in Fetch.
 package proxy
 
 import (
@@ -50,6 +60,14 @@ type Mode interface {
 	Part
 }
 
+// A PathDeclarer is a Mode that serves only some HTTP paths. All other requests skip it, and keep the fast path of the
+// later modes. So does a request with Viewer.StreamOnly, unless the mode is also the Resolver that has named its stream.
+type PathDeclarer interface {
+	// CanServePath reports whether the mode may serve a path, which is like the URL.Path of ServeHTTP. It is called for
+	// every request, concurrently, and does no I/O.
+	CanServePath(path string) bool
+}
+
 // An AdminProvider is a Part with its own routes in the admin API. They are mounted under /<name>/, and the prefix is
 // stripped.
 type AdminProvider interface{ Admin() http.Handler }
@@ -74,7 +92,7 @@ type UpgradeReleaser interface {
 
 // Env holds the dependencies of a Mode.
 type Env struct {
-	Next     Handler  // the next mode in the chain; Refuse after the last
+	Next     Handler  // the later modes, and then Refuse; in an edge, also a FastHandler
 	Upstream Upstream // connects to origins
 	Gate     Admitter
 	Peers    Peers

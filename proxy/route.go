@@ -7,7 +7,8 @@ import "context"
 // the stream that is authorized and counted is the stream that is served. An RTSP request needs no resolving: its
 // stream is Viewer.Path.
 //
-// A Resolver must honor Viewer.StreamOnly and Viewer.StreamCheck.
+// A Resolver must honor Viewer.StreamOnly and Viewer.StreamCheck. It counts at any place in -mode, and returns a
+// RouteFile for the paths that are not its own.
 type Resolver interface {
 	// Resolve returns the route of an HTTP request. path is the result of CleanHTTPPath. Resolve does no I/O.
 	Resolve(method, path string) Route

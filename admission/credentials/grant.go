@@ -49,6 +49,16 @@ func (g *Grant) ViewerLimit() int { return g.Max }
 // IsLiveOnly reports whether the grant excludes time-shift.
 func (g *Grant) IsLiveOnly() bool { return g.isLiveOnly }
 
+// CheckLiveOnly returns a refusal if the grant excludes time-shift, and the path, route or query of v asks for it.
+func (g *Grant) CheckLiveOnly(v *proxy.Viewer) error {
+	if !g.isLiveOnly || pastStart(v) == "" {
+		return nil
+	}
+	r := refuse(proxy.Forbidden, "credentials allow only the live stream, not its past")
+	r.Detail = r.Err.Error()
+	return r
+}
+
 func (g *Grant) canPublish(path string) bool {
 	return g.publish != nil && g.publish.allowsStream(path, path)
 }
@@ -150,10 +160,9 @@ func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, 
 		return fileOrStreamAccess{}, r
 	case v.Publish:
 		return fileOrStreamAccess{file: true, stream: true}, nil
-	case g.isLiveOnly && pastStart(v) != "":
-		r := refuse(proxy.Forbidden, "credentials allow only the live stream, not its past")
-		r.Detail = r.Err.Error()
-		return fileOrStreamAccess{}, r
+	}
+	if err := g.CheckLiveOnly(v); err != nil {
+		return fileOrStreamAccess{}, err
 	}
 	stream := v.Route.Stream
 	a := fileOrStreamAccess{

@@ -96,7 +96,8 @@ func (b *customBuild) openAs(user string, status int) *bufio.Reader {
 }
 
 func (b *customBuild) configure(interval, maxViewers string) {
-	b.save("weir.yaml", "mode: clock\nrtsp: ''\nhttp: "+b.host+harness.HTTPPort+"\nadmin: "+b.host+harness.AdminPort+
+	b.save("weir.yaml", "mode: clock,block,splitter,cache,passthrough\nsplitter.udp: ''\npassthrough.udp: ''\n"+
+		"origin.optional: true\nrtsp: ''\nhttp: "+b.host+harness.HTTPPort+"\nadmin: "+b.host+harness.AdminPort+
 		"\nclock:\n  interval: "+interval+"\nadmission:\n  keys: keys\n  shed-cpu: 0\n  max-viewers: "+maxViewers+"\n")
 }
 
@@ -120,9 +121,9 @@ func (b *customBuild) checkCommands() {
 	b.want("./weir man", `clock\.interval`)
 	b.want("./weir config", `^#clock\.interval: 1s`)
 	b.want("./weir config", `^#mode: splitter,cache,passthrough$`)
-	b.want("! ./weir -mode clok", `valid modes: splitter, cache, passthrough, clock`)
+	b.want("! ./weir -mode clok", `valid modes: splitter, cache, passthrough, block, clock`)
 	b.configure("0s", "1")
-	b.want("! ./weir config -test weir.yaml", `line 6: -clock\.interval must be positive`)
+	b.want("! ./weir config -test weir.yaml", `line 9: -clock\.interval must be positive`)
 	b.configure("20ms", "1")
 	b.want("./weir config -test weir.yaml", "is valid")
 	b.want("! WEIR_CLOCK_INTERVAL=0s ./weir config -test weir.yaml", "must be positive")
@@ -138,6 +139,8 @@ func (b *customBuild) checkEdge() {
 	b.want("./weir alerts -config weir.yaml", "^0 problems")
 	b.want("./weir explain -config weir.yaml /clock/events", "custom mode clock")
 
+	b.want("./weir explain -config weir.yaml /a.ts", "custom mode block")
+	b.want("! grep 'lose the fast path' log", "")
 	b.open("/clock/events", http.StatusUnauthorized)
 	viewer := b.openAs("ann", http.StatusOK)
 	b.openAs("bob", http.StatusServiceUnavailable)
@@ -151,7 +154,7 @@ func (b *customBuild) checkEdge() {
 	b.openAs("bob", http.StatusOK)
 
 	b.want("./weir upgrade -config weir.yaml", ".")
-	b.awaitAdmin("/status.json", `"10ms"`)
+	b.awaitAdmin("/config", "clock.interval: 10ms")
 	b.openAs("eve", http.StatusOK)
 	b.awaitEventAfterNow(viewer)
 }

@@ -24,6 +24,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"weir/admission"
+	"weir/cmd/weir/internal/chain"
 	"weir/cmd/weir/internal/channellist"
 	"weir/passthrough"
 	"weir/proxy"
@@ -60,8 +61,9 @@ type Config struct {
 	Settings    func() []Setting
 	Metrics     prometheus.Registerer
 	Lists       func() []channellist.Status
-	Modes       []string // in the order of the handler chain
-	CustomModes []string // those of Modes that are not built in
+	Modes       []string     // in the order of the handler chain
+	CustomModes []string     // those of Modes that are not built in
+	Chain       *chain.Chain // of Modes
 	Rules       func() *RuleConfig
 
 	CertificateName func() string

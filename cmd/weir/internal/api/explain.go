@@ -88,7 +88,10 @@ func (e *explainer) explainCustomMode() {
 	if isAnsweredByRule || e.Protocol == "rtmp" {
 		return
 	}
-	if first := e.firstMode(append([]string{e.Mode}, e.cfg.CustomModes...)...); first != e.Mode {
+	custom := slices.DeleteFunc(slices.Clone(e.cfg.CustomModes), func(name string) bool {
+		return e.Protocol == "http" && !e.cfg.Chain.Sees(name, e.viewer, e.Path)
+	})
+	if first := e.firstMode(append(custom, e.Mode)...); first != e.Mode {
 		e.Reason = fmt.Sprintf("the custom mode %s gets the request first; if it passes it on, %s", first, e.Reason)
 		e.Mode = cmp.Or(e.Mode, first)
 	}
@@ -135,9 +138,7 @@ func (e *explainer) parse(text, method string) error {
 		e.req.Host = keys.NormalizeHost(u.Host, true)
 	}
 	e.asked = httprule.Request{Path: e.Path, Escaped: proxy.OriginalPath(u), Host: u.Host, IsSecure: u.Scheme != "http"}
-	if e.splitter != nil {
-		e.asked.Resolver = e.splitter
-	}
+	e.asked.Resolver = e.cfg.Chain.Resolver()
 	e.viewer = &proxy.Viewer{
 		Protocol: e.Protocol, Method: method, Target: u.RequestURI(), Query: u.RawQuery,
 		Path: cmp.Or(strings.TrimSuffix(e.Path, "/"), "/"),

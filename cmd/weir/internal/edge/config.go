@@ -9,7 +9,6 @@ import (
 	"strings"
 
 	"weir/admission"
-	"weir/cache"
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
@@ -28,18 +27,6 @@ import (
 	"weir/splitter"
 )
 
-// modes returns the built-in modes. A new one needs one line here.
-func modes() cli.Modes {
-	return cli.Modes{
-		"splitter":    splitter.Flags,
-		"cache":       cache.Flags,
-		"passthrough": passthrough.Flags,
-	}
-}
-
-// defaultModes is the default order of the handler chain.
-var defaultModes = []string{"splitter", "cache", "passthrough"}
-
 // Config holds the flags of an edge.
 type Config struct {
 	*cli.FlagConfig
@@ -53,7 +40,7 @@ type Config struct {
 	access       *access.Options
 	webhooks     *webhook.Options
 	rules        *httprule.Set
-	modeBuilders map[string]proxy.ModeBuilder
+	modeBuilders map[string]modeBuilder
 	customModes  cli.Modes
 
 	mode            string
@@ -80,16 +67,12 @@ func NewCustomConfig(name string, custom cli.Modes) *Config {
 	c := &Config{
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
 		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
-		access: access.Flags(fs), webhooks: webhook.Flags(fs), modeBuilders: map[string]proxy.ModeBuilder{},
+		access: access.Flags(fs), webhooks: webhook.Flags(fs),
 		lists: channellist.Flags(fs), rules: httprule.Flags(fs), customModes: custom,
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},
 	}
 	c.Front.Declare(fs, splitter.Listeners())
-	all := modes()
-	maps.Copy(all, custom)
-	for _, m := range slices.Sorted(maps.Keys(all)) {
-		c.modeBuilders[m] = all[m](fs)
-	}
+	c.modeBuilders = declareModes(fs, custom)
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
 	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+

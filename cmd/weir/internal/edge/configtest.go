@@ -16,6 +16,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/builtin"
 	"weir/proxy/pathrule"
 	"weir/splitter"
 )
@@ -91,7 +92,7 @@ func (c *Config) validateModes() error {
 	var errs []error
 	for _, m := range c.modeChain() {
 		if build := c.modeBuilders[m]; build != nil {
-			_, err := build(proxy.Env{Dry: true})
+			_, err := build(modeEnv{Env: builtin.Env{Env: proxy.Env{Dry: true}}})
 			errs = append(errs, err)
 		}
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net"
 	"net/http"
@@ -23,6 +22,7 @@ import (
 	"weir/admission"
 	"weir/cache"
 	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/chain"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/dashboard"
@@ -35,6 +35,7 @@ import (
 	"weir/proxy/access"
 	"weir/proxy/admin"
 	"weir/proxy/alert"
+	"weir/proxy/builtin"
 	"weir/proxy/cluster"
 	"weir/proxy/event"
 	"weir/proxy/front"
@@ -65,6 +66,7 @@ type Node struct {
 	Front                     *front.Front
 	admission                 *admission.Gate
 	proxied                   *manifest.Index
+	chain                     *chain.Chain
 	splitter                  *splitter.Splitter // nil if it is not in -mode
 	outcomes                  *outcome.Recorder
 	alerts                    alert.Registry
@@ -104,7 +106,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,
 	}
 	if err := c.validate(); err != nil || c.parseErr != nil {
-		_, modeErr := n.addModes(c, env) // only to collect the modes' errors
+		modeErr := n.addModes(c, modeEnv{Env: builtin.Unwrap(env)}) // only to collect the modes' errors
 		return nil, errors.Join(c.locate(errors.Join(err, modeErr)), c.parseErr)
 	}
 	if err := n.addCluster(c, &env); err != nil {
@@ -120,15 +122,16 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	env.Upstream = library
 	c.rules.Aliases = new(n.ruleAliases(library))
 	n.addEvents(c, balancer.Streams().Events)
-	handler, err := n.addModes(c, env)
-	if err != nil {
+	parts := builtin.Env{Env: env, Origins: balancer, Catalog: balancer, Uplink: balancer.Uplink(), Recorder: n.outcomes}
+	if err := n.addModes(c, modeEnv{parts, library}); err != nil {
 		return nil, c.locate(err)
 	}
+	n.chain.LogSlowModes(log)
 	if !slices.Equal(c.modeChain(), []string{"cache"}) {
 		udp.WarnIfBuffersCapped(log)
 	}
-	library.ReadThrough(handler)
-	if err := n.addFront(c, n.admission.Wrap(handler), env.Gate, balancer); err != nil {
+	library.ReadThrough(n.chain)
+	if err := n.addFront(c, n.admission.Wrap(n.chain.Handler()), env.Gate, balancer); err != nil {
 		return nil, err
 	}
 	if err := n.addAdmin(c, balancer, library, level); err != nil {
@@ -215,11 +218,8 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return n.discovery.isAwaitingFirst() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
-		Priority: n.admission,
-		Ready:    func() error { return n.Admin.Ready() }, // the admin API is built later
-	}
-	if n.splitter != nil {
-		cfg.Resolver = n.splitter
+		Priority: n.admission, Resolver: n.chain.Resolver(), Recorder: n.outcomes,
+		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
 		cfg.Peer = n.Peers.VerifyPeerToken
@@ -285,6 +285,7 @@ func (n *Node) addAdmin(
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
 		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load, Outcomes: n.outcomes,
 		DrainEverywhere: n.drainEverywhere, OriginSessions: n.originSessions, CustomModes: c.customChain(),
+		Chain: n.chain,
 	}
 	for _, l := range n.allListeners(c) {
 		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
@@ -306,39 +307,6 @@ func (n *Node) addAdmin(
 		}
 	}
 	return nil
-}
-
-// addModes builds the modes in -mode and returns the first handler of their chain. It builds them in reverse order,
-// because each mode needs the next one as its fallback.
-func (n *Node) addModes(c *Config, env proxy.Env) (proxy.Handler, error) {
-	var errs []error
-	for _, name := range slices.Backward(c.modeChain()) {
-		build := c.modeBuilders[name]
-		if build == nil {
-			continue // validate reports the unknown mode
-		}
-		given := env
-		if name != "passthrough" && n.peerUpstream != nil { // relayed sessions never go through another edge
-			given.Upstream, given.Neighbors = n.peerUpstream, n.otherEdges()
-		}
-		if name == "splitter" {
-			n.addHandoff(&given)
-		}
-		m, err := build(given)
-		if err == nil && m == nil {
-			err = fmt.Errorf("-mode %s: the builder returned no mode", name)
-		}
-		if err != nil {
-			errs = append(errs, err)
-			continue
-		}
-		n.Parts = append(n.Parts, admin.NamedPart{Name: name, Part: m})
-		if s, ok := m.(*splitter.Splitter); ok {
-			n.splitter, c.rules.Ladders = s, s
-		}
-		env.Next = m
-	}
-	return env.Next, errors.Join(errs...)
 }
 
 // Run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
