@@ -61,7 +61,8 @@ type Mode interface {
 }
 
 // A PathDeclarer is a Mode that serves only some HTTP paths. All other requests skip it, and keep the fast path of the
-// later modes. So does a request with Viewer.StreamOnly, unless the mode is also the Resolver that has named its stream.
+// later modes. So does a request with Viewer.StreamOnly, unless the mode is also the Resolver that has named its
+// stream. A filter must therefore declare no paths.
 type PathDeclarer interface {
 	// CanServePath reports whether the mode may serve a path, which is like the URL.Path of ServeHTTP. It is called for
 	// every request, concurrently, and does no I/O.

@@ -59,8 +59,11 @@ var (
 // New returns a chain without modes. last gets the requests that every mode passes on.
 func New(last proxy.Handler) *Chain { return &Chain{first: &member{Handler: last, kind: Builtin}} }
 
-// Prepend builds a mode, and makes it the first one. build gets the mode's Env.Next.
-func (c *Chain) Prepend(name string, kind Kind, build func(next proxy.Handler) (proxy.Mode, error)) (proxy.Mode, error) {
+// A BuildFunc creates a mode with the given Env.Next.
+type BuildFunc func(next proxy.Handler) (proxy.Mode, error)
+
+// Prepend builds a mode, and makes it the first one.
+func (c *Chain) Prepend(name string, kind Kind, build BuildFunc) (proxy.Mode, error) {
 	mode, err := build(&link{chain: c, to: c.first, resolvers: c.resolvers, mayReroute: kind == Custom})
 	if err != nil || mode == nil {
 		return nil, err
@@ -131,7 +134,7 @@ func (c *Chain) Resolve(method, path string) proxy.Route {
 }
 
 // resolve returns the route of a request, and its owner: the mode that serves it. The first mode that names a stream
-// decides, but the splitter's guess yields to a later mode. A mode that merely repeats a later one's route is no owner.
+// decides, but the splitter's guess yields to a later mode.
 func resolve(resolvers []*member, method, path string) (route proxy.Route, owner *member) {
 	for _, m := range resolvers {
 		if !m.sees(path) {
@@ -142,7 +145,7 @@ func resolve(resolvers []*member, method, path string) (route proxy.Route, owner
 		switch {
 		case own.Kind <= proxy.RouteFile && owner == nil:
 			route.Kind = max(route.Kind, own.Kind)
-		case own.Kind > proxy.RouteFile && (owner == nil || isGuess || own == route):
+		case own.Kind > proxy.RouteFile && (owner == nil || isGuess):
 			route, owner = own, m
 		}
 	}
@@ -161,11 +164,13 @@ func (c *Chain) ownerOf(v *proxy.Viewer, path string) *member {
 	return owner
 }
 
-// exclusiveOwner returns the owner of a request that has been admitted only because of its route, and otherwise nil.
+// isExclusive reports whether a request has been admitted only because of its route.
+func isExclusive(v *proxy.Viewer) bool { return v.StreamOnly || v.Route.Kind == proxy.RouteSession }
+
+// exclusiveOwner returns the owner of an exclusive request, and otherwise nil.
 // If the owner has disowned the route since, the result is a mode that honors Viewer.StreamOnly all the same.
 func (c *Chain) exclusiveOwner(v *proxy.Viewer, path string) *member {
-	isExclusive := v.StreamOnly || v.Route.Kind == proxy.RouteSession
-	if !isExclusive || len(c.resolvers) == 0 {
+	if !isExclusive(v) || len(c.resolvers) == 0 {
 		return nil
 	}
 	return cmp.Or(c.ownerOf(v, path), c.resolvers[0])
@@ -188,16 +193,20 @@ func resolveLadder(from *member, path string) *proxy.LadderGroup {
 
 // ServeHTTP implements proxy.Handler.
 func (c *Chain) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	v := proxy.ViewerFrom(r.Context())
-	owner := c.exclusiveOwner(v, r.URL.Path)
-	switch {
-	case owner == nil:
-		c.pass(c.first, w, r)
-	case v.Route.Kind == proxy.RouteSession || nextFilter(c.first, owner) == owner:
-		owner.ServeHTTP(w, r)
-	default:
-		serveGuarded(c.first, owner, w, r)
+	if owner := c.exclusiveOwner(proxy.ViewerFrom(r.Context()), r.URL.Path); owner != nil {
+		passExclusive(c.first, owner, w, r)
+		return
 	}
+	c.pass(c.first, w, r)
+}
+
+// passExclusive takes an exclusive request from a mode to its owner.
+func passExclusive(from, owner *member, w http.ResponseWriter, r *http.Request) {
+	if proxy.ViewerFrom(r.Context()).Route.Kind == proxy.RouteSession || nextFilter(from, owner) == owner {
+		owner.ServeHTTP(w, r)
+		return
+	}
+	serveGuarded(from, owner, w, r)
 }
 
 // pass gives an ordinary request to the first mode, starting at from, that sees it.
@@ -237,13 +246,17 @@ func (c *Chain) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) { c.first.S
 // ExtendedHandler implements proxy.ExtendedFastHandler.
 func (c *Chain) ExtendedHandler() proxy.FastHandler { return c }
 
-// Hit implements proxy.FastHandler. It declines a request that needs a guard.
+// Hit implements proxy.FastHandler.
 func (c *Chain) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	owner := c.exclusiveOwner(p.Viewer, p.Path)
-	switch {
-	case owner == nil:
-		return c.offer(c.first, p)
-	case owner.fast == nil || nextFilter(c.first, owner) != owner:
+	if owner := c.exclusiveOwner(p.Viewer, p.Path); owner != nil {
+		return offerExclusive(c.first, owner, p)
+	}
+	return c.offer(c.first, p)
+}
+
+// offerExclusive is passExclusive for the fast path. It declines a request that needs a guard.
+func offerExclusive(from, owner *member, p *proxy.FastRequest) *proxy.FastResponse {
+	if owner.fast == nil || nextFilter(from, owner) != owner {
 		return nil
 	}
 	return p.OfferTo(owner.fast)

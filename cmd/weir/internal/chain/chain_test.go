@@ -95,6 +95,18 @@ func (m *forwarding) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return p.OfferTo(m.Handler.(proxy.FastHandler))
 }
 
+// A prefixing mode serves /live/PATH at /PATH, and resolves accordingly.
+type prefixing struct{ plain }
+
+func (m *prefixing) Resolve(method, p string) proxy.Route {
+	return m.Handler.(proxy.Resolver).Resolve(method, "/live"+p)
+}
+
+func (m *prefixing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	r.URL.Path = "/live" + r.URL.Path
+	m.Handler.ServeHTTP(w, r)
+}
+
 type serveFunc = func(next http.Handler, w http.ResponseWriter, r *http.Request)
 
 // newChain builds a chain of the named modes. The mode "filter" calls filter.
@@ -110,6 +122,7 @@ func newChain(t *testing.T, names string, filter serveFunc) *chain.Chain {
 			return map[string]proxy.Mode{
 				"splitter": &resolving{base, ".ts"}, "resolving": &resolving{base, ".own.ts"}, "cache": &files{base},
 				"declaring": &declaring{base}, "forwarding": &forwarding{base}, "filter": &plain{next, filter},
+				"prefixing": &prefixing{base},
 			}[name], nil
 		})
 		proxytest.Must(t, err)
@@ -156,7 +169,10 @@ func TestWhichModeAnswers(t *testing.T) {
 	f("declaring splitter", "/own.ts", file, "own", false)
 	f("declaring splitter", "/own.ts", streamOnly, ".ts of /own", true)
 	f("filter cache declaring splitter", "/own.ts", streamOnly, ".ts of /own", false)
-	f("forwarding cache splitter", "/cam.ts", streamOnly, ".ts of /cam", false)
+	f("forwarding cache splitter", "/cam.ts", streamOnly, ".ts of /cam", true)
+	f("prefixing cache splitter", "/cam.ts", streamOnly, ".ts of /live/cam", false)
+	f("prefixing filter cache splitter", "/cam/session", file, ".ts of /live/cam", false)
+	f("prefixing splitter cache", "/cam.ts", file, ".ts of /live/cam", false)
 	for _, names := range []string{"resolving splitter cache", "splitter resolving cache", "cache splitter resolving"} {
 		f(names, "/cam.own.ts", streamOnly, ".own.ts of /cam", true)
 	}
@@ -228,7 +244,16 @@ func TestChangedPathIsResolvedAfresh(t *testing.T) {
 	f("/alias.ts", "/a.m4s", false, "file /a.m4s")
 	f("/alias.ts", "/cam.ts", true, "Forbidden")
 	f("/alias.ts", "/a.m4s", true, "Forbidden")
-	c := newChain(t, "forwarding splitter cache", nil)
+	c := newChain(t, "filter splitter cache", func(next http.Handler, w http.ResponseWriter, r *http.Request) {
+		r.URL.Path = "/cam.ts"
+		next.ServeHTTP(w, r)
+	})
+	publisher := admit(c, "/show.ts", false)
+	publisher.Publish = true
+	if got := get(c, publisher); got != "Forbidden" {
+		t.Errorf("a publishing key plays %q", got)
+	}
+	c = newChain(t, "forwarding splitter cache", nil)
 	if h := c.Hit(&proxy.FastRequest{Path: "/alias.ts", Viewer: admit(c, "/alias.ts", false)}); h != nil {
 		t.Errorf("a changed path is the hit %q", h.Header)
 	}

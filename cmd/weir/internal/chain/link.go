@@ -36,41 +36,61 @@ func (l *link) ResolveLadder(path string) *proxy.LadderGroup { return resolveLad
 func (l *link) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { l.to.ServeRTSP(ctx, c) }
 
 var errRerouted = &proxy.Refusal{
-	Reason: proxy.Forbidden, Err: errors.New("a mode has changed the path, and the credentials cover only its stream"),
+	Reason: proxy.Forbidden, Err: errors.New("a mode has passed the request on to where its credentials do not reach"),
+}
+
+// A passage is what a request has become when a mode passes it on.
+type passage struct {
+	route      proxy.Route
+	isRerouted bool    // route is not the admitted one
+	owner      *member // the later mode that names the admitted route; may be nil
+}
+
+// check returns the passage of a request, or a refusal if its credentials do not cover that.
+func (l *link) check(v *proxy.Viewer, method, path string) (passage, error) {
+	p := passage{route: v.Route}
+	if !l.mayReroute || v.Route.Kind == 0 {
+		return p, nil
+	}
+	if len(l.resolvers) > 0 { // other modes ignore the route
+		route, owner := resolve(l.resolvers, method, path)
+		if isSameRoute(route, v.Route) {
+			p.owner = owner
+		} else if !isSameRoute(l.chain.Resolve(method, path), v.Route) { // an earlier mode may have named it
+			p.route, p.isRerouted = route, true
+		}
+	}
+	isPublishersPage := v.Publish && (method == http.MethodGet || method == http.MethodHead)
+	isStraySession := v.Route.Kind == proxy.RouteSession && p.owner == nil
+	if isStraySession || (p.isRerouted && (v.StreamOnly || isPublishersPage)) {
+		return p, errRerouted
+	}
+	if grant, _ := v.Grant.(*credentials.Grant); grant != nil && grant.IsLiveOnly() {
+		return p, grant.CheckLiveOnly(&proxy.Viewer{Path: p.route.Stream + p.route.Suffix, Query: v.Query, Route: p.route})
+	}
+	return p, nil
+}
+
+func isSameRoute(a, b proxy.Route) bool {
+	return a.Kind == b.Kind && a.Stream == b.Stream && a.Suffix == b.Suffix
 }
 
 // ServeHTTP implements proxy.Handler.
 func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	v := proxy.ViewerFrom(r.Context())
-	route, isRerouted := l.reroute(v, r.Method, r.URL.Path)
-	if isRerouted && v.StreamOnly {
-		errRerouted.WriteHTTP(w)
-		return
-	}
-	if err := l.checkLiveOnly(v, route, r.URL.Path); err != nil {
+	p, err := l.check(v, r.Method, r.URL.Path)
+	switch {
+	case err != nil:
 		proxy.Refused(err).WriteHTTP(w)
-		return
+	case p.isRerouted:
+		l.chain.pass(l.to, w, r.WithContext(proxy.WithViewer(r.Context(), reroutedViewer(v, p.route, r.URL.Path))))
+	case v.StreamOnly && guardOf(r).isAhead(l.to):
+		guardOf(r).pass(l.to, w, r)
+	case isExclusive(v) && p.owner != nil:
+		passExclusive(l.to, p.owner, w, r)
+	default:
+		l.chain.pass(l.to, w, r)
 	}
-	if isRerouted {
-		r = r.WithContext(proxy.WithViewer(r.Context(), reroutedViewer(v, route, r.URL.Path)))
-	}
-	if v.StreamOnly {
-		if g := guardOf(r); g != nil && (g.owner == l.to || isBefore(l.to, g.owner)) {
-			g.pass(l.to, w, r)
-			return
-		}
-	}
-	l.chain.pass(l.to, w, r)
-}
-
-// reroute returns the route of a request that the mode passes on, and whether that differs from the admitted one. It
-// matters only to a later mode that resolves streams.
-func (l *link) reroute(v *proxy.Viewer, method, path string) (route proxy.Route, isRerouted bool) {
-	if !l.mayReroute || len(l.resolvers) == 0 || v.Route.Kind == 0 {
-		return v.Route, false
-	}
-	route = l.chain.Resolve(method, path)
-	return route, route.Kind != v.Route.Kind || route.Stream != v.Route.Stream || route.Suffix != v.Route.Suffix
 }
 
 // reroutedViewer returns a copy of v without what admission control has concluded from its old route.
@@ -86,23 +106,17 @@ func reroutedViewer(v *proxy.Viewer, route proxy.Route, path string) *proxy.View
 	return &c
 }
 
-// checkLiveOnly returns a refusal if the mode has turned the request of a live-only link into one for a recording.
-func (l *link) checkLiveOnly(v *proxy.Viewer, route proxy.Route, path string) error {
-	grant, _ := v.Grant.(*credentials.Grant)
-	if !l.mayReroute || grant == nil || !grant.IsLiveOnly() {
-		return nil
-	}
-	return grant.CheckLiveOnly(&proxy.Viewer{Path: path, Query: v.Query, Route: route})
-}
-
 // ExtendedHandler implements proxy.ExtendedFastHandler.
 func (l *link) ExtendedHandler() proxy.FastHandler { return l }
 
 // Hit implements proxy.FastHandler. It leaves a request that the mode has rerouted to ServeHTTP.
 func (l *link) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	route, isRerouted := l.reroute(p.Viewer, http.MethodGet, p.Path)
-	if isRerouted || l.checkLiveOnly(p.Viewer, route, p.Path) != nil {
+	passed, err := l.check(p.Viewer, http.MethodGet, p.Path)
+	switch {
+	case err != nil || passed.isRerouted:
 		return nil
+	case isExclusive(p.Viewer) && passed.owner != nil:
+		return offerExclusive(l.to, passed.owner, p)
 	}
 	return l.chain.offer(l.to, p)
 }
