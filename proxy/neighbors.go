@@ -56,8 +56,8 @@ type OldProcess interface {
 type Successor interface {
 	// HasSuccessor reports whether a newer process runs.
 	HasSuccessor() bool
-	// HolderAtSuccessor returns the best claim that it knows to a stream that this process gets from another edge. It
-	// does not block.
+	// HolderAtSuccessor returns the best claim that it knows to a stream that this process gets from another edge, or
+	// whose pull from the origin is a duplicate. It does not block.
 	HolderAtSuccessor(id string) (h Holder, ok bool)
 	// DialSuccessor connects to it. Link.Leave is closed when there is a yet newer one. failed is an origin that it
 	// should try last, or "".

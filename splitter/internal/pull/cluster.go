@@ -145,7 +145,7 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	f := s.sup.feed
 	if successor := f.Successor(); successor != nil {
 		_, canFailBack := s.backup() // which is for the successor to decide
-		return "", s.isOutdated || canFailBack || s.isPeerSuperseded(successor)
+		return "", s.isOutdated || canFailBack || s.isSuperseded(successor)
 	}
 	if f.OldProcess != nil && s.link.Own && f.OldProcess.OldProcessWaits(f.Path) {
 		return "", true
@@ -173,12 +173,16 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	return s.link.Origin, s.hasSeenClaim && f.Directory.Epoch(s.link.Origin) > s.link.Epoch
 }
 
-// isPeerSuperseded reports whether an old process reads from an edge that is shutting down, has been upgraded, or has
-// given the stream to another. Without a claim it stays, since the successor would open a second session.
-func (s *upstreamSession) isPeerSuperseded(successor proxy.Successor) bool {
+// isSuperseded reports whether an old process has a duplicate pull, or reads from an edge that is shutting down, has
+// been upgraded, or has given the stream to another. Without a claim it stays, since the successor would open a second
+// session.
+func (s *upstreamSession) isSuperseded(successor proxy.Successor) bool {
 	best, ok := successor.HolderAtSuccessor(s.sup.feed.ID())
-	if !ok || !s.isOtherEdge() {
+	if !ok {
 		return false
+	}
+	if !s.isOtherEdge() {
+		return s.sup.feed.IsPulledFromOrigin()
 	}
 	return live.IsLeaving(best) || best.Edge != s.link.Origin || best.Epoch != s.link.Epoch
 }

@@ -6,8 +6,10 @@ import (
 	"regexp"
 	"syscall"
 	"testing"
+	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy"
 	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
@@ -87,4 +89,29 @@ func TestOldProcessLeavesAnEdgeInTime(t *testing.T) {
 			t.Logf("longest gap: %v", harness.LongestGap(t, viewers))
 		})
 	}
+}
+
+// Another edge has stood in for a frozen one, whose old process has the session at the camera.
+func TestOldProcessYieldsADuplicatePull(t *testing.T) {
+	t.Parallel() // mostly idle
+	camera := edgetest.Origin(t, origintest.Options{})
+	f := harness.StartFleet(t, 2, "-splitter.lag=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
+	var viewers []*harness.Viewer
+	for _, e := range f.Edges {
+		viewers = append(viewers, harness.Loopback(t).Watch(e.RTSP+"/cam", 1)...)
+	}
+	puller := f.Pullers()[0]
+	puller.Upgrade()
+	f.WaitForMembers()
+	proxytest.WaitFor(t, "the other edge reads from the new process", func() bool { return len(f.Pullers()) == 1 })
+	harness.WaitForVideo(t, "after the upgrade", viewers)
+	if counts := camera.Counts(); counts.Pulls != 1 {
+		t.Fatalf("the upgrade has moved the pull: %+v", counts)
+	}
+	proxytest.Must(t, syscall.Kill(puller.Successor, syscall.SIGSTOP))
+	proxytest.WaitFor(t, "a second session", func() bool { return camera.Counts().Playing == 2 })
+	proxy.Sleep(t.Context(), 3*time.Second) // the stand-in then keeps the stream
+	proxytest.Must(t, syscall.Kill(puller.Successor, syscall.SIGCONT))
+	proxytest.WaitFor(t, "one session", func() bool { return camera.Counts().Playing == 1 })
+	harness.WaitForVideo(t, "after the freeze", viewers)
 }

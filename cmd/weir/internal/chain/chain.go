@@ -167,8 +167,8 @@ func (c *Chain) ownerOf(v *proxy.Viewer, path string) *member {
 // isExclusive reports whether a request has been admitted only because of its route.
 func isExclusive(v *proxy.Viewer) bool { return v.StreamOnly || v.Route.Kind == proxy.RouteSession }
 
-// exclusiveOwner returns the owner of an exclusive request, and otherwise nil.
-// If the owner has disowned the route since, the result is a mode that honors Viewer.StreamOnly all the same.
+// exclusiveOwner returns the owner of an exclusive request, and otherwise nil. If the owner has disowned the route
+// since, the result is a mode that honors Viewer.StreamOnly all the same.
 func (c *Chain) exclusiveOwner(v *proxy.Viewer, path string) *member {
 	if !isExclusive(v) || len(c.resolvers) == 0 {
 		return nil

@@ -249,16 +249,21 @@ func (n *Node) holdersOf(ids map[string]bool, directory proxy.Directory) map[str
 	}
 	own, holders := n.splitter.OwnPulls(), map[string]proxy.Holder{}
 	for id, isFromOrigin := range ids {
-		if isFromOrigin {
-			continue
-		}
-		if others := directory.Holders(id); len(others) > 0 {
+		others := directory.Holders(id)
+		switch {
+		case len(others) > 0 && (!isFromOrigin || n.isOutranked(id, others[0])):
 			holders[id] = others[0]
-		} else if own[id] {
+		case !isFromOrigin && own[id]:
 			holders[id] = proxy.Holder{Edge: directory.Self()}
 		}
 	}
 	return holders
+}
+
+// isOutranked reports whether another edge's claim precedes all of this node's, as after it has stood in for this one.
+func (n *Node) isOutranked(id string, other proxy.Holder) bool {
+	own, ok := n.peerUpstream.LastRank(id)
+	return ok && other.Rank < own
 }
 
 func (p *olderProcess) setPulls(ids map[string]bool, directory proxy.Directory) {

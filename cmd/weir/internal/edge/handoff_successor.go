@@ -22,7 +22,7 @@ import (
 type successorIntroduction struct {
 	streamHandoffEndpoint
 	Caller  string                  // identifies the older process in its requests for streams
-	Holders map[string]proxy.Holder // by ID: the best claim to each stream that it gets from another edge
+	Holders map[string]proxy.Holder // by ID; see proxy.Successor.HolderAtSuccessor
 }
 
 // A newestProcess is the process that has last introduced itself.

@@ -31,6 +31,7 @@ type FleetEdge struct {
 	*proxytest.Process
 	AdminClient
 	RTSP, HTTP string // base URLs
+	Successor  int    // the PID of the last upgrade
 }
 
 // StartFleet starts n edges with the given flags, and waits until they have met.
@@ -107,5 +108,6 @@ func (e *FleetEdge) Upgrade() {
 		defer res.Body.Close()
 		return res.StatusCode == http.StatusOK && json.NewDecoder(res.Body).Decode(&successor) == nil
 	})
+	e.Successor = successor.PID
 	e.T.Cleanup(func() { syscall.Kill(successor.PID, syscall.SIGKILL) }) //nolint:errcheck // it may have exited
 }
