@@ -114,6 +114,9 @@ func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *object
 	o, m := c.newerVersion(q.key, q.path, nil, now)
 	if o == nil {
 		all := c.copiesForFastPath(c.store.table.variants(q.key.ID), q)
+		if len(all) > 1 { // the personal copy of a first viewer may remain beside the shared one
+			all = slices.DeleteFunc(slices.Clone(all), func(o *object) bool { return o.meta.Load().isForOther(q.fast) })
+		}
 		if len(all) != 1 {
 			return nil, nil
 		}
@@ -128,14 +131,16 @@ func (c *Cache) findInvariant(q *lookupRequest, now time.Time) (*object, *object
 // isCopyFor reports whether the object varies only by the scheme, and by the viewer if it is that one's personal copy.
 func (m *objectMetadata) isCopyFor(p *proxy.FastRequest) bool {
 	isOther := func(name string) bool { return name != sharing.SchemeHeader && name != sharing.ViewerHeader }
-	if slices.ContainsFunc(m.Vary, isOther) {
+	return !slices.ContainsFunc(m.Vary, isOther) && !m.isForOther(p)
+}
+
+// isForOther reports whether the object is the personal copy of another viewer.
+func (m *objectMetadata) isForOther(p *proxy.FastRequest) bool {
+	if !m.isPersonal() {
 		return false
 	}
-	if !m.isPersonal() {
-		return true
-	}
 	id := sharing.ViewerID(p.Viewer.Addr.Addr(), p.Query, p.Referer)
-	return string(id[:]) == m.Asks.Get(sharing.ViewerHeader)
+	return string(id[:]) != m.Asks.Get(sharing.ViewerHeader)
 }
 
 // isRangePastEnd reports whether the request is for bytes beyond the cached object that the origin may have by now.
