@@ -64,7 +64,7 @@ type BuildFunc func(next proxy.Handler) (proxy.Mode, error)
 
 // Prepend builds a mode, and makes it the first one.
 func (c *Chain) Prepend(name string, kind Kind, build BuildFunc) (proxy.Mode, error) {
-	mode, err := build(&link{chain: c, to: c.first, resolvers: c.resolvers, mayReroute: kind == Custom})
+	mode, err := build(c.nextFor(kind))
 	if err != nil || mode == nil {
 		return nil, err
 	}
@@ -78,6 +78,15 @@ func (c *Chain) Prepend(name string, kind Kind, build BuildFunc) (proxy.Mode, er
 		c.resolvers = slices.Concat([]*member{m}, c.resolvers)
 	}
 	return mode, nil
+}
+
+// nextFor returns the Env.Next of a new first mode. It spares a link where that would decide nothing: the frames of a
+// hit must fit into the 8 KiB of stack that an idle connection keeps.
+func (c *Chain) nextFor(kind Kind) proxy.Handler {
+	if kind == Builtin && c.first.paths == nil && c.first.resolver == nil {
+		return c.first.Handler
+	}
+	return &link{chain: c, to: c.first, resolvers: c.resolvers, mayReroute: kind == Custom}
 }
 
 // Handler returns what admission control is to wrap. That is no FastHandler if the first mode sees every request, and

@@ -62,7 +62,10 @@ func (m *resolving) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if p.Viewer.Route.Stream != "" {
 		return &proxy.FastResponse{Header: []byte(m.ext + " of " + p.Viewer.Route.Stream)}
 	}
-	return p.OfferTo(m.Handler.(proxy.FastHandler))
+	if next, ok := m.Handler.(proxy.FastHandler); ok {
+		return p.OfferTo(next)
+	}
+	return nil
 }
 
 // A files mode has every file, as the cache does.
