@@ -35,7 +35,10 @@ func NewRegistry(t testing.TB, cfg live.RegistryConfig, newBatch func() flow.Dat
 	}
 	cfg.Upstream, cfg.Peers = cmp.Or(cfg.Upstream, env.Upstream), env.Peers
 	found := builtin.Unwrap(proxy.Env{Upstream: cfg.Upstream})
-	cfg.Neighbors, cfg.Origins, cfg.Catalog, cfg.Uplink = found.Neighbors, found.Origins, found.Catalog, found.Uplink
+	cfg.Neighbors = found.Neighbors
+	cfg.Origins = found.Origins
+	cfg.Catalog = found.Catalog
+	cfg.Uplink = found.Uplink
 	cfg.Log, cfg.Metrics = cmp.Or(cfg.Log, env.Log), cmp.Or(cfg.Metrics, env.Metrics)
 	cfg.Linger, cfg.IgnoreQuery = cmp.Or(cfg.Linger, time.Second), proxy.QueryFilter{"*"}
 	cfg.Pool = flow.NewFanoutPool(runtime.GOMAXPROCS(0), 0)
