@@ -56,6 +56,20 @@ func TestRefusedAudioTrack(t *testing.T) {
 	})
 }
 
+// A peer that loses the stream between two SETUPs refuses the second. The feed would stay without audio for good.
+func TestPeerMustGrantEveryTrack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		t.Cleanup(o.close)
+		o.sdp = sdpHead + sdpH264 + sdpOpus
+		o.refusedTrack = strings.TrimSpace(sdpOpus[strings.Index(sdpOpus, "a=control:")+len("a=control:"):])
+		f := newNode(t, testOptions{}, &proxytest.Upstream{DialFunc: o.dialAsPeer}).open(t, "/cam")
+		if f.err == nil {
+			t.Errorf("the feed is up with:\n%s", f.ViewerSDP)
+		}
+	})
+}
+
 // If the origin refuses the video track, viewers get the audio without waiting for a keyframe.
 func TestRefusedVideoTrack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

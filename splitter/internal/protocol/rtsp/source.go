@@ -88,8 +88,9 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	if s.isPeer() {
 		agent = peerAgent
 	}
+	// A peer describes only the tracks that it has. If it refuses a SETUP, it has just lost the whole stream.
 	s.client, err = rtspclient.Describe(ctx, rtspclient.Options{
-		URL: l.URL.String(), Conn: conn, UserAgent: agent, Timeout: o.Timeout, Partial: true, Log: o.Log,
+		URL: l.URL.String(), Conn: conn, UserAgent: agent, Timeout: o.Timeout, Partial: !s.isPeer(), Log: o.Log,
 		Header: s.header, OnPacket: s.onPacket, OnRTCP: s.onRTCP, Refused: s.onKeepaliveRefused, Asked: s.onRequest,
 		BatchReads: true,
 	})
