@@ -69,6 +69,8 @@ type Link struct {
 
 	// Epoch distinguishes the successive processes of another edge. It is 0 for an origin.
 	Epoch uint64
+	// IsPinned reports that an older process of this node keeps its session, even if another edge takes the stream.
+	IsPinned bool
 	// Transport is the source's own RTSP transport: tcp, udp or auto. It is empty if the source has none.
 	Transport string
 	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to

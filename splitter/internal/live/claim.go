@@ -22,8 +22,13 @@ import (
 // packager. With the second that it takes to exclude an edge, and segments of 2 s, HLS players wait for under 5 s.
 const StandInDelay = 1300 * time.Millisecond
 
-// leavingRank is added to the rank of a claim whose edge is shutting down.
-const leavingRank = 1 << 62
+const (
+	// pinnedRank is the rank of a pull that cannot move. No stand-in outranks it, since the origin would then keep two
+	// sessions.
+	pinnedRank = 1
+	// leavingRank is added to the rank of a claim whose edge is shutting down.
+	leavingRank = 1 << 62
+)
 
 // A claim is a feed's announcement. Its zero value means none.
 type claim struct {
@@ -45,7 +50,9 @@ func (f *Feed) updateClaim() {
 	case f.Directory == nil:
 	case f.state == Ended, f.state == Up && f.origin.IsPeer:
 		rank = 0
-	case f.state == Up && (rank == 0 || old.isGivenUp):
+	case f.state == Up && f.origin.IsPinned:
+		rank = pinnedRank
+	case f.state == Up && (rank <= pinnedRank || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
 		if f.FailedRank() != 0 && !f.origin.IsInput { // for inputs, see Outrank
 			time.AfterFunc(StandInDelay, func() { f.Outrank(f.FailedRank()) })
@@ -93,7 +100,7 @@ func (f *Feed) FailedRank() uint64 {
 func (f *Feed) Outrank(failed uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if failed > 1 && failed <= f.claim.rank && f.claim.rank&leavingRank == 0 {
+	if failed > pinnedRank+1 && failed <= f.claim.rank && f.claim.rank&leavingRank == 0 {
 		f.setRank(failed - 1)
 	}
 }

@@ -105,6 +105,7 @@ type Origin struct {
 
 	IsBackup   bool // a backup encoder or URL
 	UsesUplink bool // it is an -origin or a -source
+	IsPinned   bool // see proxy.Link.IsPinned
 }
 
 // newUnlistedFeed returns a feed that serves only to ask upstream about k.

@@ -261,7 +261,7 @@ func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.feed.SetBursts(conn.bursts())
 	p.feed.MarkUp(live.Origin{
 		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
-		UsesUplink: usesUplink(conn.link),
+		UsesUplink: usesUplink(conn.link), IsPinned: conn.link.IsPinned,
 	})
 }
 

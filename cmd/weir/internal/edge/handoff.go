@@ -29,7 +29,10 @@ import (
 // other requests are in handoff_requests.go.
 
 // A streamHandoffEndpoint is where the old process serves its live streams to the new one.
-type streamHandoffEndpoint struct{ Addr, Secret string }
+type streamHandoffEndpoint struct {
+	Addr, Secret string
+	CanYield     bool // the process gives up a pull that another edge has taken over; older releases do not
+}
 
 const (
 	segmentsPrefix   = "segments " // an older process takes it for an unknown path
@@ -71,7 +74,7 @@ func (n *Node) newHandoffServer() (*streamHandoffServer, error) {
 		return nil, fmt.Errorf("listen for the other processes of an upgrade: %w", err)
 	}
 	s := &streamHandoffServer{Listener: l, handlers: n.handoffHandlers(), older: n.older, log: n.log}
-	s.streamHandoffEndpoint = streamHandoffEndpoint{l.Addr().String(), rand.Text()}
+	s.streamHandoffEndpoint = streamHandoffEndpoint{Addr: l.Addr().String(), Secret: rand.Text(), CanYield: true}
 	s.handlers[exitRequest] = func(io.Reader, io.Writer) error { <-n.drained; return nil }
 	if n.splitter != nil {
 		s.mode = n.splitter

@@ -86,11 +86,13 @@ func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialReques
 
 // dialOlder returns a link to the newest of the older processes that has the stream, or nil.
 func (u *streamHandoffUpstream) dialOlder(ctx context.Context, w proxy.DialRequest) *proxy.Link {
-	for _, p := range slices.Backward(u.older) {
+	keepsSessions := func(p *olderProcess) bool { return !p.CanYield && !p.isGone.Load() }
+	for i, p := range slices.Backward(u.older) {
 		if slices.Contains(w.Avoid, p.origin) || p.isGone.Load() || !u.hasSameSource(ctx, p, w.Path) {
 			continue
 		}
 		if link := p.borrow(ctx, w.Path); link != nil {
+			link.IsPinned = slices.ContainsFunc(u.older[:i+1], keepsSessions) // p may relay an older one's pull
 			return link
 		}
 	}

@@ -29,7 +29,7 @@ func (panickingMode) ServeRTSP(context.Context, *proxy.RTSPConn) { panic("inject
 func (panickingMode) Segments(string) func(io.Writer) error { return nil }
 
 func endpointOf(l net.Listener) streamHandoffEndpoint {
-	return streamHandoffEndpoint{l.Addr().String(), "secret"}
+	return streamHandoffEndpoint{Addr: l.Addr().String(), Secret: "secret"}
 }
 
 func TestHandoffPanicEndsOneConnection(t *testing.T) {
