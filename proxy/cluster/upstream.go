@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
+	"weir/proxy/moment"
 	"weir/proxy/optional"
 )
 
@@ -52,6 +53,7 @@ type Upstream struct {
 
 	probes     singleflight.Group // by node ID
 	lastProbes sync.Map           // ID to probeResult
+	excludedAt moment.Time        // the start of the last exclusion
 
 	mu       sync.Mutex
 	excluded map[ID]time.Time // failed peers, and when their exclusion ends
@@ -245,6 +247,7 @@ func (u *Upstream) exclude(n *Node, err error) {
 		return
 	}
 	u.exclusions.Add(1)
+	u.excludedAt.Store(now)
 	if current := u.peerNamed(edgeName(n)); current != nil && current.State == Draining {
 		u.c.log.Info("draining peer edge no longer responds", zap.String("edge", n.Name), zap.Error(err))
 		return

@@ -31,6 +31,8 @@ const (
 	probeStep = 50 * time.Millisecond
 	// probeResultTTL is how long a probe's result is reused, because many requests may wait for the same peer.
 	probeResultTTL = 100 * time.Millisecond
+	// standInTimeout is how long after an exclusion this edge may still be deciding whether it keeps the peer's streams.
+	standInTimeout = 8 * time.Second
 )
 
 var errHung = errors.New("not responding: it accepts connections but sends nothing")
@@ -231,10 +233,19 @@ func requestOptions(c net.Conn, host, protocol string) (code int) {
 // probeLoop probes the excluded peers every second until ctx is done. A restarted peer is thus used again at once, and
 // no viewer's request has to wait for a peer that still hangs.
 func (u *Upstream) probeLoop(ctx context.Context) {
-	for proxy.Sleep(ctx, u.c.tuning.tickInterval) {
+	for proxy.Sleep(ctx, u.probeInterval()) {
 		u.probeExcluded()
 		u.prune(time.Now())
 	}
+}
+
+// probeInterval leaves almost no gap between the probes of a new exclusion. A peer that resumes takes its streams for
+// its own once it has read its gossip, so this edge must not claim them after that.
+func (u *Upstream) probeInterval() time.Duration {
+	if time.Since(u.excludedAt.Load()) < standInTimeout {
+		return min(probeResultTTL, u.c.tuning.tickInterval)
+	}
+	return u.c.tuning.tickInterval
 }
 
 func (u *Upstream) probeExcluded() {

@@ -62,6 +62,24 @@ func TestHungPeerIsExcluded(t *testing.T) {
 	})
 }
 
+func TestReturnOfAPausedPeerIsNoticedAtOnce(t *testing.T) {
+	for pause := 1100 * time.Millisecond; pause < 4*time.Second; pause += 300 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "far") })
+			r.c.tuning.tickInterval = time.Second
+			go r.probeLoop(t.Context())
+			r.isHung.Store(true)
+			r.timedGet("/a")
+			<-time.After(pause)
+			r.isHung.Store(false)
+			<-time.After(peerProbeTimeout + 2*probeResultTTL) // this fixture drops the probe that was waiting
+			if got, _ := r.timedGet("/a"); got != "far" {
+				t.Errorf("a peer that was excluded for %v still is", pause)
+			}
+		})
+	}
+}
+
 // A peer whose origin is slow does not count as hung.
 func TestSlowPeerIsNotExcluded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
