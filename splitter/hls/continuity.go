@@ -166,7 +166,6 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	}}
 	if m.opt.ReplacesOpen {
 		m.open().number--
-		m.open().discontinuities--
 	}
 	if m.ladder != nil {
 		m.open().number = m.ladder.numberAt(all[0].Begins)

@@ -57,9 +57,9 @@ type Options struct {
 	// HasPlayers says that players of another muxer wait for this one. The media playlists then start with the first
 	// keyframe, and appear with the first complete segment. Only Index, which new players ask first, waits for more.
 	HasPlayers bool
-	// ReplacesOpen makes the first segment take the numbers of the open one of the muxer that Terms is from. Its first
-	// fragment must have that segment's timestamp. Players then notice no change: hls.js would leave a hole in its
-	// buffer for each number that is skipped, and stall there.
+	// ReplacesOpen makes the first segment take the number of the open one of the muxer that Terms is from: hls.js would
+	// leave a hole in its buffer for each number that is skipped, and stall there. Its first fragment must have that
+	// segment's timestamp. It follows a discontinuity, since media may have been lost.
 	ReplacesOpen bool
 	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
 	IsRecorded bool

@@ -118,7 +118,7 @@ func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
 	case edge != m.edge() && o.canAskEdges(), isLocal && local.isSealed():
 		o.giveWay()
 		o.startBackend(now) //nolint:errcheck // the next request gets the error
-	case isLocal:
+	case isLocal && o.gossipDelay(now) == 0: // a stand-in with a better claim would be left without its window
 		o.requestWindows()
 		o.passSeen(now)
 	}
@@ -155,15 +155,25 @@ func (o *feedOutput) giveWay() {
 
 // sealBackend retires the muxer of a local backend. o.mu must be held.
 func (o *feedOutput) sealBackend() {
-	if m := o.current.Load(); m != nil {
-		if local, ok := (*m).(localProvider); ok {
-			o.hasRetired.Store(true) // before seal wakes the blocked requests
-			if window := local.seal(); window != nil {
-				o.retire(window)
-			}
-			o.endRecorder()
-		}
+	m := o.current.Load()
+	if m == nil {
+		return
 	}
+	local, ok := (*m).(localProvider)
+	if !ok {
+		return
+	}
+	if o.isStandIn && isStarting(*m) {
+		// Sealing would make a window of a recording's first frames. Beside that of the failed packager, it would cost
+		// players a third playlist, and the recording an overlap.
+		o.cancelRecorder()
+		return
+	}
+	o.hasRetired.Store(true) // before seal wakes the blocked requests
+	if window := local.seal(); window != nil {
+		o.retire(window)
+	}
+	o.endRecorder()
 }
 
 // windowTTL returns for how long a player may use its last playlist (RFC 8216 §6.2.2), given the target duration.

@@ -253,6 +253,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		o.firstNumber = state.Number
 	}
 	opt.Terms = state
+	o.isStandIn = failed != 0
 	o.awaitsMedia = o.failedRank != 0 && !isLadder // a ladder has no history from before the failure
 	return start(nil)
 }

@@ -151,6 +151,11 @@ func (r *recorder) follow(m *hls.Muxer, log *zap.Logger) {
 func (o *feedOutput) stopRecording() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	o.cancelRecorder()
+}
+
+// cancelRecorder stops the recorder at once. o.mu must be held.
+func (o *feedOutput) cancelRecorder() {
 	if o.recorder != nil {
 		o.recorder.cancel()
 		o.endRecorder()

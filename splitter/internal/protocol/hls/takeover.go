@@ -200,7 +200,7 @@ func (o *feedOutput) hasWaitingPlayers(now time.Time) bool {
 }
 
 // canReplaceOpen reports whether a new muxer for waiting players, with the given state, can start with the segment that
-// the failed packager had open. A recording needs a discontinuity wherever its edge changes. o.mu must be held.
+// the failed packager had open. A recording keeps the time of what it has lost. o.mu must be held.
 func (o *feedOutput) canReplaceOpen(state hls.PlaylistContinuity) bool {
 	isNext := o.unlisted.number > 0 && state.Number == o.unlisted.number+1 && o.seen <= state.Number
 	return isNext && state.Breaks > 0 && !o.feed.IsTimeshifted()
@@ -266,6 +266,7 @@ type takeover struct {
 	startedAt   time.Time
 	firstNumber int64  // the highest PlaylistContinuity.Number of a window that a new playlist follows; otherwise 0
 	failedRank  uint64 // of the edge for which the backend stands in, until it has a playlist; otherwise 0
+	isStandIn   bool   // it has started a new playlist in place of an edge that does not respond
 	// awaitsMedia is set while a stand-in has only history. If the only encoder is connected to the failed edge, that
 	// lasts until the edge returns, which then continues its own playlist.
 	awaitsMedia bool

@@ -212,7 +212,7 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 			proxytest.Must(t, err)
 			hasDiscontinuity := o.continuity().Breaks > before.Breaks
 			isNext := all[0].Number == open.Number && (all[0].Start-open.Start).Abs() <= time.Millisecond
-			if isNext != wantsNext || hasDiscontinuity == wantsNext || all[0].Number < open.Number {
+			if isNext != wantsNext || !hasDiscontinuity || all[0].Number < open.Number {
 				t.Errorf("%s: %+v follows %+v; discontinuity: %t", name, all[0], open, hasDiscontinuity)
 			}
 			e.hasFailed.Store(false)
@@ -235,6 +235,50 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 		peer.playlistEnd = 0 // stops follow
 		peer.listing.start, peer.listing.due = peer.listing.start.Add(-gridInterval), peer.listing.due.Add(-gridInterval)
 	}, false)
+}
+
+// Sealing turns the first frames of a recording into a window, although no player has seen them.
+func TestPackagerKeepsItsPlaylistAfterAPause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &packagingEdge{}
+		e.Upstream = proxytest.Env(t).Upstream
+		o := newRecordedRadio(t, e)
+		e.hasFailed.Store(true)
+		playAll(0, 5, o)
+		_, err := o.ensureBackend()
+		proxytest.Must(t, err)
+		playAll(5, 100, o)
+		if !isStarting(*o.current.Load()) {
+			t.Fatal("the stand-in has a playlist")
+		}
+		if windows := o.yieldTo("b", false); len(windows) > 0 {
+			t.Error("the packager gets a second window, and has to start a third playlist")
+		}
+	})
+}
+
+func TestResumedPackagerReadsGossipBeforeItTakesWindows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		standIn := newRadio(t, nil, 0)
+		o := newRadio(t, standInUpstream{Upstream: proxytest.Env(t).Upstream, standIn: standIn}, 0)
+		o.cfg.stalls = &stallDetector{}
+		_, err := o.ensureBackend()
+		proxytest.Must(t, err)
+		playAll(0, 300, o)
+		_, err = o.ensureBackend()
+		proxytest.Must(t, err)
+		hasYielded := func() bool { synctest.Wait(); return standIn.successor != "" }
+		standIn.successor = ""
+		o.cfg.stalls.resumedAt.Store(time.Now())
+		o.askAgain(0)
+		if hasYielded() {
+			t.Error("it has taken the window of an edge that may have a better claim")
+		}
+		playAll(300, 340, o)
+		if !hasYielded() {
+			t.Error("it has not asked for the window")
+		}
+	})
 }
 
 func TestStandInKeepsTheStream(t *testing.T) {
