@@ -145,6 +145,8 @@ type OpenSourceOptions struct {
 	Credential Credential
 	// IsReconnect reports that viewers are already watching, so the source should start at the live edge.
 	IsReconnect bool
+	// LostOrigin is the proxy.Link.Origin that the feed has just lost, or "".
+	LostOrigin string
 	// RefuseRelay makes a peer edge that has the stream from another edge count as a failure. It may have it from here.
 	RefuseRelay bool
 	// HasAlternative reports whether another origin could serve the stream now.

@@ -102,6 +102,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	began := time.Now()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: !s.wantsGOPCache(),
+		LostOrigin:     p.outage.origin,
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,

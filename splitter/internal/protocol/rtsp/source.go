@@ -36,7 +36,7 @@ const (
 	connectHeader = "Weir-Connect"
 	// loopPhrase is the reason phrase of proxy.Loop, for which RTSP has no status code.
 	loopPhrase = "Loop Detected"
-	// relayHeader, in a response to DESCRIBE, says that the edge has the stream from another edge.
+	// relayHeader, in a response to DESCRIBE, names the edge from which this one has the stream. Older edges send "1".
 	relayHeader = "Weir-Relay"
 	// burstsHeader, in a response to DESCRIBE, says that the edge waits out long pauses of its source.
 	burstsHeader = "Weir-Bursts"
@@ -152,13 +152,19 @@ func (s *pullSource) header(method string) (h wire.Header) {
 		return h
 	}
 	h.Add("Weir-Peer", s.link.Mark)
-	if s.opt.IsReconnect && method == "PLAY" {
+	if method == "PLAY" && (s.opt.IsReconnect || s.relaysLostOrigin()) {
 		h.Add(startHeader, flow.StartEdge)
 	}
 	if method == "DESCRIBE" && (live.StreamKey{Query: s.opt.Query}).HasCredential() {
 		h.Add(live.CredentialHeader, s.opt.Credential.Encode())
 	}
 	return h
+}
+
+// relaysLostOrigin reports whether the peer still reads from the edge that this one has lost. Its GOP cache then has
+// only what viewers have seen.
+func (s *pullSource) relaysLostOrigin() bool {
+	return s.opt.LostOrigin != "" && s.client.Header().Get(relayHeader) == url.PathEscape(s.opt.LostOrigin)
 }
 
 // Description implements live.Source.

@@ -1,14 +1,19 @@
 package rtsp
 
 import (
+	"bufio"
 	"errors"
 	"fmt"
 	"io"
+	"net"
+	"net/url"
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/proxytest"
 	"weir/proxy/rtspclient"
 	"weir/proxy/wire"
+	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )
 
@@ -48,5 +53,33 @@ func TestClassify(t *testing.T) {
 	f(wire.ErrMalformed, proxy.OriginBad, false)
 	if _, ok := errors.AsType[*live.SourceError](classify(io.EOF)); ok || classify(nil) != nil {
 		t.Error("classify wraps a network error or nil")
+	}
+}
+
+// The new process of an upgrade may notice the loss of an edge later than the old one, which asks it for the stream.
+func TestGOPCacheOfALostEdgeIsSkipped(t *testing.T) {
+	for relayed, want := range map[string]string{"edge%20a": flow.StartEdge, "edge%20b": "", "1": ""} {
+		near, far := net.Pipe()
+		go func() {
+			defer far.Close()
+			for in := wire.NewReader(bufio.NewReader(far)); ; {
+				m, _ := in.Next()
+				req, ok := m.(*wire.Request)
+				if !ok {
+					return
+				}
+				res := wire.Response{Code: 200, Phrase: "OK", Body: []byte(proxytest.SDPVideoAudio)}
+				res.Header.Add("CSeq", req.Header.Get("CSeq"))
+				res.Header.Add(relayHeader, relayed)
+				far.Write(res.Append(nil))
+			}
+		}()
+		link := &proxy.Link{Conn: near, URL: &url.URL{Scheme: "rtsp", Host: "peer", Path: "/cam"}, Mark: "peer"}
+		s, err := Open(t.Context(), link, live.OpenSourceOptions{LostOrigin: "edge a", Timeout: proxytest.Timeout})
+		proxytest.Must(t, err)
+		if header := s.(*pullSource).header("PLAY"); header.Get(startHeader) != want {
+			t.Errorf("a peer that relays %s is asked with %v", relayed, header)
+		}
+		s.Close()
 	}
 }

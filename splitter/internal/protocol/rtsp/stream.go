@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"net/url"
 	"slices"
 	"time"
 
@@ -170,8 +171,8 @@ func (f *liveStream) Describe(v *proxy.Viewer) (text []byte, header wire.Header)
 	if v.Peer && f.HasConnect() {
 		header.Add(connectHeader, "1")
 	}
-	if v.Peer && f.Peer() != "" {
-		header.Add(relayHeader, "1")
+	if from := f.Peer(); v.Peer && from != "" {
+		header.Add(relayHeader, url.PathEscape(from))
 	}
 	if v.Peer && f.AllowsBursts() {
 		header.Add(burstsHeader, "1")
