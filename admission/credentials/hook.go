@@ -113,7 +113,7 @@ type authHook struct {
 	cache    *hookCache
 	breaker  hookCircuitBreaker
 
-	codeWarning rate.Sometimes
+	codeWarning, redirectWarning rate.Sometimes
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -134,11 +134,10 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 			ForceAttemptHTTP2:      true,
 			MaxResponseHeaderBytes: 16 << 10,
 		},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}
 	return &authHook{
-		codeWarning: rate.Sometimes{Interval: time.Minute},
-		url:         u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
+		codeWarning: rate.Sometimes{Interval: hookWarnInterval}, redirectWarning: rate.Sometimes{Interval: hookWarnInterval},
+		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
 		breaker: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
 	}, nil

@@ -113,7 +113,12 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	}
 	req.Header.Set("Content-Type", "application/json")
 	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry after a dead idle connection
-	res, err := h.client.Do(req)
+	if user := h.url.User; user != nil {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+	}
+	// Client.Do would fail on a redirect with an invalid Location, and quote that in its error.
+	res, err := h.client.Transport.RoundTrip(req)
 	switch {
 	case err != nil && (!reached.Load() || ctx.Err() != nil):
 		return nil, fmt.Errorf("%w: %w", errUnreachable, withoutURL(err))
@@ -127,6 +132,9 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 	case 2:
 		h.warnOfErrorCode(respBody)
 		return parseHookAllow(res.Header, q)
+	case 3:
+		h.warnOfRedirect(res)
+		return hookDenial(res.StatusCode, q), nil
 	case 4:
 		logged := q.Path
 		if q.Action == publishAction { // the last element may be a stream key
@@ -137,6 +145,19 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		return hookDenial(res.StatusCode, q), nil
 	}
 	return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
+}
+
+// warnOfRedirect warns of a refusal with a 3xx status, since a hook URL that merely redirects to HTTPS refuses all
+// clients. The rest of the target may hold a token or a stream key.
+func (h *authHook) warnOfRedirect(res *http.Response) {
+	h.redirectWarning.Do(func() {
+		target := zap.Skip()
+		if u, err := h.url.Parse(res.Header.Get("Location")); err == nil && u.Host != "" {
+			target = zap.String("target", u.Scheme+"://"+u.Host)
+		}
+		h.log.Warn("auth hook sent a redirect, which refuses the client; if the service has moved, set its new URL",
+			zap.Int("status", res.StatusCode), target)
+	})
 }
 
 // warnOfErrorCode warns if the body of an approval is a refusal for SRS: an error code, alone or in a JSON object.

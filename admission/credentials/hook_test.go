@@ -166,7 +166,8 @@ func TestHookStatusCodes(t *testing.T) {
 	f(401, somebody, proxy.Unauthorized)
 	f(403, somebody, proxy.Forbidden)
 	f(404, hookRequest{Token: "t"}, proxy.Forbidden)
-	f(302, somebody, proxy.AuthUnavailable)
+	f(302, somebody, proxy.Forbidden)
+	f(302, nobody, proxy.Unauthorized)
 	f(500, somebody, proxy.AuthUnavailable)
 	f(503, nobody, proxy.AuthUnavailable)
 }
