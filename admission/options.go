@@ -56,6 +56,10 @@ type Options struct {
 	Hook        string
 	HookTimeout time.Duration
 	HookOpen    bool
+	// HookFormat is the protocol of Hook and PublishHook: "mediamtx" or empty, "forward", "nginx-rtmp" or "srs".
+	HookFormat string
+	// PublishHook is the URL of the server for encoders. Without it, Hook decides, but only in MediaMTX's format.
+	PublishHook string
 	// Anonymous lists the path prefixes that viewers may watch without credentials.
 	Anonymous StringList
 	// AnonymousFrom, if not empty, limits Anonymous to these IP prefixes or addresses.
@@ -174,8 +178,14 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 	fs.StringVar(&o.Realm, "admission.realm", "Weir",
 		"realm `name` for Basic and Digest authentication. htdigest entries must use the same realm")
 	fs.StringVar(&o.Hook, "admission.hook", "",
-		"`URL` of an external authentication server, which receives the same JSON POST as from MediaMTX. Any 2xx "+
-			"response allows the viewer")
+		"`URL` of an external authentication server. By default it receives the same JSON POST as from MediaMTX, and "+
+			"any 2xx response allows the viewer")
+	fs.StringVar(&o.HookFormat, "admission.hook-format", "mediamtx",
+		"`mediamtx|forward|nginx-rtmp|srs`: the requests and verdicts of the hooks. forward is for services behind "+
+			"nginx's auth_request, or the forward auth of Traefik and Caddy")
+	fs.StringVar(&o.PublishHook, "admission.publish-hook", "",
+		"`URL` of the authentication server for encoders. Without it, -admission.hook decides about them, but only in "+
+			"the format mediamtx")
 	fs.DurationVar(&o.HookTimeout, "admission.hook-timeout", 2*time.Second, "timeout of a request to -admission.hook")
 	fs.BoolVar(&o.HookOpen, "admission.hook-open", false,
 		"allow all viewers while -admission.hook is down: unreachable, timing out, or failing for several clients in "+
@@ -223,7 +233,8 @@ func (o *Options) Validate() error {
 	bad(o.Bandwidth > 0 && o.Bandwidth < 1000,
 		"-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
 	bad(o.Window < time.Second, "-admission.session-timeout %v: must be at least 1s", o.Window)
-	bad(o.Hook != "" && o.HookTimeout <= 0, "-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
+	bad(o.Hook+o.PublishHook != "" && o.HookTimeout <= 0,
+		"-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
 	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off",
 		"-admission.token-transport %q: must be cookie, query or off", o.Carry)
@@ -248,8 +259,8 @@ func (o *Options) Validate() error {
 func (o *Options) credentials() *credentials.Options {
 	c := &credentials.Options{
 		Keys: o.Keys, JWT: o.JWT, JWTAlgorithms: o.JWTAlgorithms, JWTIssuer: o.JWTIssuer, JWTAudience: o.JWTAudience,
-		JWTPaths: o.JWTPaths,
-		Users:    o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
+		JWTPaths: o.JWTPaths, HookFormat: o.HookFormat, PublishHook: o.PublishHook,
+		Users: o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
 		Certificates: o.certificates, Tokens: o.Tokens, Cookie: o.Cookie, Trusted: o.trusted,
 	}
 	for _, p := range o.Anonymous {

@@ -157,8 +157,9 @@ type Refusal struct {
 	Challenges []string      // WWW-Authenticate values (RFC 9110 §11.6.1), for Unauthorized
 	Err        error         // the cause, for logs only; may be nil
 	Detail     string        // shown to viewers after the phrase, so it must reveal nothing of the origin
-	Location   string        // for Redirected; it may hold a token, so never log it
+	Location   string        // for Redirected, or a login page; it may hold a token, so never log it
 	Status     int           // unless 0, replaces the HTTP status of the reason
+	Cookies    []string      // Set-Cookie values, with which an authorization service begins a login; never log them
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -257,6 +258,9 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	}
 	for _, c := range r.Challenges {
 		w.Header().Add("WWW-Authenticate", c)
+	}
+	for _, c := range r.Cookies {
+		w.Header().Add("Set-Cookie", c)
 	}
 	if code == http.StatusMethodNotAllowed { // RFC 9110 §15.5.6
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS")

@@ -44,6 +44,9 @@ type Authenticator struct {
 	cache *grantCache // verified tokens and certificates
 	class *unknownClassLogger
 
+	hookFormat  hookFormat
+	publishHook hookAuthenticator // nil if not configured
+
 	// values for Viewer.Taken, without and with the Authorization header
 	keepHeader, consumeHeader *proxy.ConsumedCredentials
 }
@@ -81,12 +84,14 @@ type hookAuthenticator interface {
 // New returns an Authenticator, or nil if no source is configured. It reads all files, reports all their errors, and
 // starts nothing.
 func New(o *Options, log *zap.Logger) (*Authenticator, error) {
-	if !o.hasSource() {
-		return nil, nil
+	format, err := hookFormatOf(o)
+	if err != nil || !o.hasSource() {
+		return nil, err
 	}
 	c := &Authenticator{
 		tokenParams: o.TokenParameters(), cookie: o.Cookie, realm: o.Realm, cache: newGrantCache(),
 		class: &unknownClassLogger{classes: o.Classes, log: log}, hasCertificates: o.Certificates,
+		hookFormat: format,
 	}
 	if len(o.Anonymous) > 0 {
 		c.anonymous, c.anonymousFrom = &Grant{scope: o.Anonymous}, o.AnonymousFrom
@@ -113,7 +118,7 @@ func (c *Authenticator) readKeys(o *Options, log *zap.Logger) (err error) {
 }
 
 func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
-	var errs [3]error
+	var errs [4]error
 	if o.JWT != "" {
 		c.jwt, errs[0] = c.newTokenSource(o, log)
 	}
@@ -122,6 +127,9 @@ func (c *Authenticator) readSources(o *Options, log *zap.Logger) error {
 	}
 	if o.Hook != "" {
 		c.hook, errs[2] = newAuthHook(o, log)
+	}
+	if o.PublishHook != "" {
+		c.publishHook, errs[3] = newPublishHook(o, log)
 	}
 	return errors.Join(errs[:]...)
 }
@@ -162,7 +170,8 @@ func (c *Authenticator) Ready() error {
 
 // backends returns the sources of credentials that are configured, apart from the keys.
 func (c *Authenticator) backends() []authBackend {
-	return slices.DeleteFunc([]authBackend{c.jwt, c.users, c.hook}, func(b authBackend) bool { return b == nil })
+	all := []authBackend{c.jwt, c.users, c.hook, c.publishHook}
+	return slices.DeleteFunc(all, func(b authBackend) bool { return b == nil })
 }
 
 // HasUser reports whether a user is still in the users file. It is true if no such file is configured.
@@ -203,7 +212,7 @@ func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Tim
 	}
 	query := v.Query
 	v.Taken = c.keepHeader
-	if c.users != nil || c.hook != nil {
+	if c.users != nil || c.hook != nil || c.publishHook != nil {
 		v.Taken = c.consumeHeader
 	}
 	v.Query = v.Taken.Strip(query)

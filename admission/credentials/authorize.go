@@ -40,12 +40,15 @@ func (c *Authenticator) authorize(
 				return err
 			}
 		}
-	case c.hook != nil && t.accept(c.queryHook(ctx, v, s, query)):
+	case c.hookFor(v) != nil && t.accept(c.queryHook(ctx, v, s, query)):
+	case t.refusal == nil && v.Publish && c.hook != nil:
+		return refuse(proxy.Unauthorized, "no credentials, and this hook format needs -admission.publish-hook")
 	case t.refusal == nil:
 		return refuse(proxy.Unauthorized, "no credentials")
 	default:
 		return t.refusal
 	}
+	v.CanRedirect = v.CanRedirect && !t.grant.IsPerRequest() // cookies and headers do not follow to another edge
 	v.HasStreamToken = t.grant.stream != ""
 	keepsToken := v.HasStreamToken || t.grant.Token != "" && s.tokenInURL
 	mayGetURL := v.Route.Kind == proxy.RouteChannelList || v.CanRedirect
@@ -58,7 +61,7 @@ func (c *Authenticator) authorize(
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
 	switch {
 	case v.Route.Stream == "" || t.access.stream:
-	case c.hook != nil:
+	case c.hook != nil && c.hookFormat != formatForward: // that format knows no streams
 		v.StreamCheck = &hookStreamChecker{c, *s, query}
 	default:
 		v.StreamCheck = denyAllStreamChecker{}
@@ -99,7 +102,8 @@ func (c *Authenticator) authorizeWrite(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string, now time.Time,
 ) error {
 	isPost := v.Method == http.MethodPost
-	if s.isPresent() && v.Route.Stream == "" {
+	forwardsHeaders := c.hookFormat == formatForward && c.publishHook != nil // any of which may be a credential
+	if (s.isPresent() || forwardsHeaders) && v.Route.Stream == "" {
 		v.Publish = true
 		err := c.authorize(ctx, v, s, query, now)
 		v.Publish = false
@@ -121,7 +125,7 @@ func (c *Authenticator) isProtected(v *proxy.Viewer, s *requestCredentials, g *G
 		}
 	}
 	isByAddress := g.clientPrefix.IsValid() || g == c.anonymous && len(c.anonymousFrom) > 0
-	return s.isInHeader() || v.Certificate != "" || isByAddress || g.isFailOpen
+	return s.isInHeader() || v.Certificate != "" || isByAddress || g.isFailOpen || g.IsPerRequest()
 }
 
 // canBeAnonymous reports whether viewers at v's address may have the anonymous grant. If proxy headers disagree about
@@ -146,18 +150,30 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 	}
 }
 
+// hookFor returns the hook that decides about v, or nil. Only MediaMTX's format obliges a service to tell viewers from
+// encoders; any other service for viewers would approve publishing too.
+func (c *Authenticator) hookFor(v *proxy.Viewer) hookAuthenticator {
+	if v.Publish && (c.publishHook != nil || c.hookFormat != formatMediaMTX) {
+		return c.publishHook
+	}
+	return c.hook
+}
+
 // queryHook asks the auth hook whether v may play the requested URL. A URL such as /cam.ts can name either a stream or
 // a file, so queryHook asks about the likelier one first, and about the other after a denial. That way the segments of
 // an origin's playlist share one cached result.
 func (c *Authenticator) queryHook(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
 ) (*Grant, error) {
+	if c.hookFormat == formatForward {
+		return c.queryForward(ctx, v, s, query)
+	}
 	if path, is := playbackPath(v); is && path == "" {
 		return nil, refuse(proxy.Forbidden, "invalid recording path")
 	}
-	q, r := newHookRequest(v, s, query), &v.Route
+	q, r := c.newHookRequest(v, s, query), &v.Route
 	if v.Publish || r.Stream == "" || r.Stream[1:] == q.Path {
-		return c.hook.query(ctx, q)
+		return c.hookFor(v).query(ctx, q)
 	}
 	other := r.Stream[1:]
 	if r.Exists || strings.HasPrefix(r.Suffix, "/") {
@@ -181,7 +197,7 @@ type hookStreamChecker struct {
 
 // CheckStream implements proxy.StreamChecker.
 func (h *hookStreamChecker) CheckStream(ctx context.Context, v *proxy.Viewer) error {
-	q := newHookRequest(v, &h.creds, h.query)
+	q := h.sources.newHookRequest(v, &h.creds, h.query)
 	q.Path = v.Route.Stream[1:]
 	g, err := h.sources.hook.query(ctx, q)
 	if err != nil {
@@ -249,12 +265,12 @@ func (r *authResult) acceptAnonymous(g *Grant, mayList bool) bool {
 }
 
 // refusalWeight ranks refusals by how informative they are: valid credentials without permission first, then an
-// unavailable source, then invalid credentials.
+// unavailable source or a service's own challenge, then invalid credentials.
 func refusalWeight(err error) int {
-	switch proxy.Refused(err).Reason {
-	case proxy.Forbidden:
+	switch r := proxy.Refused(err); {
+	case r.Reason == proxy.Forbidden:
 		return 2
-	case proxy.Unauthorized:
+	case r.Reason == proxy.Unauthorized && !isRelayed(r):
 		return 0
 	}
 	return 1
@@ -320,10 +336,14 @@ func isStreamFile(p string) bool {
 		strings.Contains(name, "_init") || strings.Contains(name, "_seg") || strings.Contains(name, "_part"))
 }
 
-// withChallenges adds WWW-Authenticate challenges to an Unauthorized refusal that has none.
+// withChallenges adds WWW-Authenticate challenges to an Unauthorized refusal that has none. A service's own 401 gets
+// only those of the users file.
 func (c *Authenticator) withChallenges(err error, v *proxy.Viewer, now time.Time) error {
 	r := *proxy.Refused(err)
-	if r.Reason == proxy.Unauthorized && len(r.Challenges) == 0 {
+	switch {
+	case r.Status == http.StatusUnauthorized && c.users != nil:
+		r.Challenges = slices.Concat(r.Challenges, c.challenges(v, now))
+	case r.Reason == proxy.Unauthorized && len(r.Challenges) == 0 && !isRelayed(&r):
 		r.Challenges = c.challenges(v, now)
 	}
 	return &r
@@ -335,7 +355,7 @@ func (c *Authenticator) challenges(v *proxy.Viewer, now time.Time) []string {
 	switch {
 	case c.users != nil:
 		return c.users.challenges(v.Protocol, now, v.Addr.Addr())
-	case c.hook != nil, v.Protocol == "rtsp":
+	case c.hook != nil, c.publishHook != nil, v.Protocol == "rtsp":
 		return []string{`Basic realm="` + c.realm + `"`}
 	}
 	return []string{`Bearer realm="` + c.realm + `"`} // RFC 6750 §3 requires at least one parameter

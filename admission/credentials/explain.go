@@ -30,6 +30,6 @@ func (c *Authenticator) Accepted(v *proxy.Viewer, now time.Time) (kinds []string
 	add("jwt", c.jwt != nil)
 	add("certificate", c.hasCertificates && !v.Publish)
 	add("password", c.users != nil)
-	add("hook", c.hook != nil)
+	add("hook", c.hookFor(v) != nil)
 	return kinds
 }

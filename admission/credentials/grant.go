@@ -38,6 +38,7 @@ var (
 	_ optional.TokenHolder    = (*Grant)(nil)
 	_ optional.ViewerLimiter  = (*Grant)(nil)
 	_ optional.LiveRestrictor = (*Grant)(nil)
+	_ optional.RequestGrant   = (*Grant)(nil)
 )
 
 // URLToken returns a token that gives other URLs the same grant, or "" if there is none.
@@ -48,6 +49,12 @@ func (g *Grant) ViewerLimit() int { return g.Max }
 
 // IsLiveOnly reports whether the grant excludes time-shift.
 func (g *Grant) IsLiveOnly() bool { return g.isLiveOnly }
+
+// IsPerRequest reports whether the grant is a forward auth service's verdict on one request.
+func (g *Grant) IsPerRequest() bool {
+	_, is := g.scope.(requestScope)
+	return is
+}
 
 // CheckLiveOnly returns a refusal if the grant excludes time-shift, and the path, route or query of v asks for it.
 func (g *Grant) CheckLiveOnly(v *proxy.Viewer) error {

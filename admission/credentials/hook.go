@@ -29,7 +29,8 @@ const (
 	hookRetryAfter = 5 * time.Second
 )
 
-// A hookRequest is the JSON body that is posted to the auth hook. It has the fields that MediaMTX sends.
+// A hookRequest is the JSON body that is posted to the auth hook. It has the fields that MediaMTX sends, from
+// which the other formats take theirs.
 type hookRequest struct {
 	IP        string `json:"ip"`
 	User      string `json:"user"`
@@ -43,15 +44,18 @@ type hookRequest struct {
 	UserAgent string `json:"userAgent"`
 	UTC       string `json:"utc,omitempty"` // see pastStart; MediaMTX lacks it
 
-	clientAddr netip.Addr // parsed form of IP
-	port       uint16     // the client's source port
-	grantPath  string     // the path that an approval covers; empty for Path
+	clientAddr netip.Addr   // parsed form of IP
+	port       uint16       // the client's source port
+	grantPath  string       // the path that an approval covers; empty for Path
+	host       string       // that the client has named; only for nginx-rtmp and SRS
+	header     *http.Header // the whole request of the format forward
 }
 
 // keyFields returns the fields that the hook's decision and the resulting grant depend on.
-func (r *hookRequest) keyFields() [11]string {
+func (r *hookRequest) keyFields() [12]string {
 	return [...]string{
 		r.IP, r.User, r.Password, r.Token, r.Action, r.Path, r.Protocol, r.Query, r.UserAgent, r.grantPath, r.UTC,
+		r.host,
 	}
 }
 
@@ -83,10 +87,13 @@ func (r *hookRequest) hasCredentials() bool { return r.User != "" || r.Password 
 func (r *hookRequest) grant() *Grant {
 	path := cmp.Or(r.grantPath, "/"+r.Path)
 	g := &Grant{scope: hookPathScope(path), Token: r.Token}
+	if r.header != nil {
+		g.scope = requestScope(path)
+	}
 	if r.Action == publishAction {
 		g.scope, g.publish = PathPrefixes{}, g.scope
 	}
-	if r.Token != "" {
+	if r.Token != "" && r.header == nil { // a forward auth service would not look for the token in Weir's cookie
 		g.Path = path
 	}
 	return g
@@ -101,19 +108,21 @@ func (h hookPathScope) allowsStream(stream, _ string) bool { return stream == st
 
 // An authHook delegates authorization to an external HTTP server, as MediaMTX's authHTTPAddress does.
 type authHook struct {
-	url      *url.URL // may contain credentials; must not be logged
-	client   *http.Client
-	timeout  time.Duration
-	failOpen bool
-	log      *zap.Logger
-	seed     uuid.UUID // secret namespace of session IDs
+	url           *url.URL // may contain credentials; must not be logged
+	format        hookFormat
+	client        *http.Client
+	timeout       time.Duration
+	failOpen      bool
+	isForEncoders bool // viewers do not depend on it
+	log           *zap.Logger
+	seed          uuid.UUID // secret namespace of session IDs
 
 	flight   singleflight.Group
 	inFlight chan struct{} // semaphore for requests to the hook
 	cache    *hookCache
 	breaker  hookCircuitBreaker
 
-	codeWarning, redirectWarning rate.Sometimes
+	codeWarning, redirectWarning, verdictWarning rate.Sometimes
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -121,10 +130,28 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 	if o.Hook == "" {
 		return nil, nil
 	}
-	u, err := url.Parse(o.Hook)
-	if err != nil || u.Hostname() == "" || u.Scheme != "http" && u.Scheme != "https" {
+	return newHookAt("-admission.hook", o.Hook, o, log)
+}
+
+// newPublishHook is newAuthHook for Options.PublishHook, which must be set.
+func newPublishHook(o *Options, log *zap.Logger) (*authHook, error) {
+	h, err := newHookAt("-admission.publish-hook", o.PublishHook, o, log)
+	if err == nil {
+		h.isForEncoders = true
+	}
+	return h, err
+}
+
+func newHookAt(flag, address string, o *Options, log *zap.Logger) (*authHook, error) {
+	u, err := url.Parse(address)
+	if err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") {
 		// err would reveal credentials in the URL
-		return nil, errors.New("-admission.hook: must be an http or https URL with a host")
+		return nil, errors.New(flag + ": must be an http or https URL with a host")
+	}
+	format := hookFormats[o.HookFormat]
+	if format == formatForward && u.User != nil {
+		return nil, errors.New(flag + ": must have no password with the format forward, since the service would take " +
+			"it for the viewer's")
 	}
 	client := &http.Client{
 		Transport: &http.Transport{ // ignores HTTP_PROXY, because requests contain passwords
@@ -136,10 +163,13 @@ func newAuthHook(o *Options, log *zap.Logger) (*authHook, error) {
 		},
 	}
 	return &authHook{
-		codeWarning: rate.Sometimes{Interval: hookWarnInterval}, redirectWarning: rate.Sometimes{Interval: hookWarnInterval},
-		url: u, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
+		url: u, format: format, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
-		breaker: hookCircuitBreaker{log: log, url: proxy.Redact(u)},
+		breaker: hookCircuitBreaker{log: log, flag: flag, url: proxy.Redact(u)},
+
+		codeWarning:     rate.Sometimes{Interval: hookWarnInterval},
+		redirectWarning: rate.Sometimes{Interval: hookWarnInterval},
+		verdictWarning:  rate.Sometimes{Interval: hookWarnInterval},
 	}, nil
 }
 
@@ -163,7 +193,7 @@ func (h *authHook) ready() error {
 		return nil
 	}
 	now := time.Now()
-	if err := h.breaker.outageErr(now); err != nil && !h.failOpen {
+	if err := h.breaker.outageErr(now); err != nil && !h.failOpen && !h.isForEncoders {
 		return err
 	}
 	return h.breaker.degradedErr()
@@ -172,6 +202,9 @@ func (h *authHook) ready() error {
 // query returns the hook's decision. Errors are *proxy.Refusal. An anonymous viewer who is denied the past gets a
 // challenge only if the live stream needs credentials too, since players send a password only after one.
 func (h *authHook) query(ctx context.Context, q hookRequest) (*Grant, error) {
+	if h.format == formatForward { // its verdict may depend on any header, or be for a single use
+		return h.ask(&q).result()
+	}
 	g, err := h.queryCached(ctx, q)
 	if err != nil && !q.hasCredentials() && proxy.Refused(err).Reason == proxy.Forbidden {
 		q.UTC, q.Query = "", proxy.QueryFilter{"utc", "lutc", "duration"}.Strip(q.Query)
@@ -207,12 +240,20 @@ func (h *authHook) queryShared(ctx context.Context, sum [sha256.Size]byte, q hoo
 	}
 }
 
-// fetch sends one request to the hook and caches the result, unless it has been cached meanwhile. Several viewers may
-// be waiting for it, so it uses none of their contexts.
+// fetch sends one request to the hook and caches the result, unless it has been cached meanwhile.
 func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	if a := h.cache.get(sum, time.Now()); a != nil {
 		return a
 	}
+	a := h.ask(q)
+	if !a.expires.IsZero() {
+		h.cache.add(sum, a)
+	}
+	return a
+}
+
+// ask sends one request to the hook. Several viewers may be waiting for it, so it uses none of their contexts.
+func (h *authHook) ask(q *hookRequest) *hookResult {
 	if !h.acquire() {
 		return h.fallback(q, h.breaker.outageErr(time.Now()) != nil, "too many concurrent auth hook requests")
 	}
@@ -222,13 +263,25 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
 	defer cancel()
-	a, err := h.post(ctx, q)
+	a, err := h.send(ctx, q)
+	if err != nil && h.format != formatMediaMTX && !isUnreachable(err) && !errors.Is(err, errServerStatus) {
+		a, err = h.refuseUnreadable(err), nil
+	}
 	down := h.breaker.record(err, q.clientAddr, time.Now())
 	if err != nil {
 		return h.fallback(q, down || isUnreachable(err), "auth hook request failed")
 	}
-	h.cache.add(sum, a)
 	return a
+}
+
+// refuseUnreadable returns the result for a response without a verdict. It is no outage, because the service may have
+// meant to refuse, and enough such refusals would then admit everyone under Options.HookOpen.
+func (h *authHook) refuseUnreadable(err error) *hookResult {
+	h.verdictWarning.Do(func() {
+		h.log.Warn("auth hook sent no readable verdict, which refuses the client; check -admission.hook-format",
+			zap.String("url", h.breaker.url), zap.Error(err))
+	})
+	return &hookResult{refusal: refuseUnavailable("auth hook sent no readable verdict")}
 }
 
 // acquire waits until fewer than maxHookConcurrency auth hook requests are in flight. It returns false if that takes

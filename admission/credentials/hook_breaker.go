@@ -31,8 +31,9 @@ const (
 // A hookCircuitBreaker is a circuit breaker for the auth hook. It also logs the start and end of an outage. One viewer
 // might craft requests that make the hook fail, so error responses open the breaker only if several clients get them.
 type hookCircuitBreaker struct {
-	log *zap.Logger
-	url string // redacted, for logs
+	log  *zap.Logger
+	flag string // that configures the hook
+	url  string // redacted, for logs
 
 	mu          sync.Mutex
 	failures    int          // consecutive failures
@@ -128,5 +129,5 @@ func (h *hookCircuitBreaker) degradedErr() error {
 
 // describe returns the readiness message for a failing hook. h.mu must be held.
 func (h *hookCircuitBreaker) describe() string {
-	return fmt.Sprintf("-admission.hook %s has been failing since %s", h.url, h.since.Format(time.RFC3339))
+	return fmt.Sprintf("%s %s has been failing since %s", h.flag, h.url, h.since.Format(time.RFC3339))
 }

@@ -20,7 +20,7 @@ const maxHookResults = 4096
 type hookResult struct {
 	grant   *Grant
 	refusal *proxy.Refusal // nil for an approval
-	expires time.Time
+	expires time.Time      // zero if it is not to be cached
 }
 
 // result returns the grant if the auth hook allowed the viewer. Otherwise it returns a copy of the refusal, so that

@@ -27,8 +27,8 @@ import (
 	"weir/proxy"
 )
 
-// newHookRequest builds the request that MediaMTX would send for v.
-func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRequest {
+// newHookRequest builds the request that MediaMTX would send for v, with what nginx-rtmp and SRS need besides.
+func (c *Authenticator) newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRequest {
 	q := hookRequest{
 		IP: v.Addr.Addr().String(), UserAgent: v.UserAgent, clientAddr: v.Addr.Addr(), port: v.Addr.Port(),
 		User: s.user, Password: s.password, Token: s.token,
@@ -51,18 +51,39 @@ func newHookRequest(v *proxy.Viewer, s *requestCredentials, query string) hookRe
 		q.Protocol = "webrtc"
 	}
 	q.Path = strings.TrimPrefix(q.Path, "/")
+	if c.hookFormat != formatMediaMTX {
+		q.host = cmp.Or(v.Forwarded.Host, v.Host)
+		q.Query = q.queryWithCredentials(c.tokenParams)
+	}
 	return q
 }
 
-// body encodes a hook request. If there is no token, the password is sent as the token too, because some players can
-// only pass a token that way. A path that is not valid UTF-8 is percent-encoded, since JSON cannot represent it.
-func (h *authHook) body(q hookRequest) ([]byte, error) {
+// newRequest encodes q in the hook's format. A path that is not valid UTF-8 is percent-encoded, since JSON cannot
+// represent it.
+func (h *authHook) newRequest(ctx context.Context, q hookRequest) (*http.Request, error) {
+	if h.format == formatForward {
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url.String(), nil)
+		if err == nil {
+			req.Header = *q.header
+		}
+		return req, err
+	}
 	q.ID = h.sessionID(&q)
 	if !utf8.ValidString(q.Path) {
 		q.Path = (&url.URL{Path: q.Path}).EscapedPath()
 	}
-	q.Token = cmp.Or(q.Token, q.Password)
-	return json.Marshal(q)
+	contentType, body := q.encode(h.format)
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, h.url.String(), bytes.NewReader(body))
+	if err != nil {
+		return nil, err
+	}
+	req.Header.Set("Content-Type", contentType)
+	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry after a dead idle connection
+	if user := h.url.User; user != nil {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+	}
+	return req, nil
 }
 
 // sessionID returns the id field of a hook request. It is constant for an RTSP connection, or for one viewer's HTTP
@@ -94,28 +115,20 @@ var errUnreachable = errors.New("unanswered")
 
 func isUnreachable(err error) bool { return errors.Is(err, errUnreachable) }
 
-// post sends one request to the hook. An error means that no valid decision was received. It contains neither
+// errServerStatus marks a response with a 5xx status.
+var errServerStatus = errors.New("HTTP status")
+
+// send sends one request to the hook. An error means that no valid decision was received. It contains neither
 // credentials nor the URL.
-func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error) {
-	body, err := h.body(*q)
-	if err != nil {
-		return nil, err
-	}
+func (h *authHook) send(ctx context.Context, q *hookRequest) (*hookResult, error) {
 	var reached atomic.Bool
 	trace := &httptrace.ClientTrace{
 		GetConn: func(string) { reached.Store(false) }, // called again if an idle connection turns out to be dead
 		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
 	}
-	req, err := http.NewRequestWithContext(httptrace.WithClientTrace(ctx, trace), http.MethodPost, h.url.String(),
-		bytes.NewReader(body))
+	req, err := h.newRequest(httptrace.WithClientTrace(ctx, trace), *q)
 	if err != nil {
 		return nil, withoutURL(err)
-	}
-	req.Header.Set("Content-Type", "application/json")
-	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry after a dead idle connection
-	if user := h.url.User; user != nil {
-		password, _ := user.Password()
-		req.SetBasicAuth(user.Username(), password)
 	}
 	// Client.Do would fail on a redirect with an invalid Location, and quote that in its error.
 	res, err := h.client.Transport.RoundTrip(req)
@@ -126,25 +139,46 @@ func (h *authHook) post(ctx context.Context, q *hookRequest) (*hookResult, error
 		return nil, withoutURL(err)
 	}
 	defer res.Body.Close()
-	// The status code is the decision. The body is read for the log, and so that the connection can be reused.
-	respBody, _ := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
-	switch class := res.StatusCode / 100; class {
-	case 2:
-		h.warnOfErrorCode(respBody)
-		return parseHookAllow(res.Header, q)
-	case 3:
+	// Only SRS has its verdict in the body. Otherwise it is read for the log, and so that the connection can be reused.
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
+	if err != nil && h.format == formatSRS {
+		body = nil
+	}
+	return h.readVerdict(res, body, q)
+}
+
+// readVerdict returns the decision in a response, or an error if there is none.
+func (h *authHook) readVerdict(res *http.Response, body []byte, q *hookRequest) (*hookResult, error) {
+	class := res.StatusCode / 100
+	isDenial := class == 3 || class == 4
+	switch {
+	case isDenial && h.format == formatForward:
+		return &hookResult{refusal: forwardRefusal(res)}, nil
+	case class == 3:
 		h.warnOfRedirect(res)
 		return hookDenial(res.StatusCode, q), nil
-	case 4:
-		logged := q.Path
-		if q.Action == publishAction { // the last element may be a stream key
-			logged = path.Join(path.Dir(logged), "…")
-		}
-		h.log.Debug("auth hook denied the request", zap.String("path", logged), zap.Int("status", res.StatusCode),
-			zap.String("body", q.redact(respBody)))
+	case isDenial, h.format == formatSRS && isSRSDenial(body):
+		h.logDenial(res.StatusCode, body, q)
 		return hookDenial(res.StatusCode, q), nil
+	case class == 5:
+		return nil, fmt.Errorf("%w %d", errServerStatus, res.StatusCode)
+	case class != 2:
+		return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
+	case h.format == formatSRS && !isSRSApproval(res.StatusCode, body):
+		return nil, fmt.Errorf("HTTP status %d: an approval needs status 200 and the code 0", res.StatusCode)
+	case h.format == formatMediaMTX:
+		h.warnOfErrorCode(body)
 	}
-	return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
+	return parseHookAllow(res.Header, q)
+}
+
+func (h *authHook) logDenial(status int, body []byte, q *hookRequest) {
+	logged := q.Path
+	if q.Action == publishAction { // the last element may be a stream key
+		logged = path.Join(path.Dir(logged), "…")
+	}
+	h.log.Debug("auth hook denied the request", zap.String("path", logged), zap.Int("status", status),
+		zap.String("body", q.redact(body)))
 }
 
 // warnOfRedirect warns of a refusal with a 3xx status, since a hook URL that merely redirects to HTTPS refuses all
@@ -171,7 +205,8 @@ func (h *authHook) warnOfErrorCode(body []byte) {
 		return
 	}
 	h.codeWarning.Do(func() {
-		h.log.Warn("auth hook sent an error code with a 2xx status, which admits the client; refuse with status 403",
+		h.log.Warn("auth hook sent an error code with a 2xx status, which admits the client; refuse with status 403, "+
+			"or set -admission.hook-format srs",
 			zap.Int64("code", code))
 	})
 }

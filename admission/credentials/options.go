@@ -21,6 +21,10 @@ type Options struct {
 	Hook        string
 	HookTimeout time.Duration
 	HookOpen    bool
+	// HookFormat is the protocol of Hook and PublishHook: "mediamtx" or empty, "forward", "nginx-rtmp" or "srs".
+	HookFormat string
+	// PublishHook is the URL of the server for encoders. Without it, Hook decides, but only in MediaMTX's format.
+	PublishHook string
 	// Anonymous holds the canonical paths that viewers may watch without credentials.
 	Anonymous PathPrefixes
 	// AnonymousFrom, if not empty, limits Anonymous to these client addresses.
@@ -47,5 +51,5 @@ func (o *Options) TokenParameters() []string {
 
 // hasSource reports whether any source of credentials is configured.
 func (o *Options) hasSource() bool {
-	return o.Certificates || o.Keys != "" || o.JWT != "" || o.Users != "" || o.Hook != ""
+	return o.Certificates || o.Keys+o.JWT+o.Users+o.Hook+o.PublishHook != ""
 }

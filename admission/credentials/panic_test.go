@@ -30,7 +30,7 @@ func TestPanicFailsOnlyOneCheck(t *testing.T) {
 	h.client.Transport = panickingTransport{}
 	_, err = h.query(t.Context(), hookRequest{Path: "a"})
 	wantReason(t, "hook", err, proxy.AuthUnavailable)
-	panics.Expect("(*authHook).post")
+	panics.Expect("(*authHook).send")
 
 	keys, err := newJWKSFetcher("https://id.example/keys", nil, panics.Log)
 	proxytest.Must(t, err)

@@ -7,6 +7,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/httprule"
+	"weir/proxy/optional"
 )
 
 // A cachePolicy decides what caches downstream, such as a CDN, may do with a response. A mode says only how long its
@@ -22,7 +23,8 @@ type cachePolicy struct {
 
 // newCachePolicy returns the policy for r, which must still have its credentials.
 func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cachePolicy {
-	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || cachecontrol.IsFromLowerTier(r.Header)}
+	mayShare := cachecontrol.IsFromLowerTier(r.Header) && !hasRequestGrant(v)
+	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || mayShare}
 	if !v.Peer { // a peer caches the origin's header, and applies its own rules
 		p.rules = rules
 	}
@@ -34,6 +36,11 @@ func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cac
 		p.credential = "Cookie"
 	}
 	return p
+}
+
+func hasRequestGrant(v *proxy.Viewer) bool {
+	g, ok := v.Grant.(optional.RequestGrant)
+	return ok && g.IsPerRequest()
 }
 
 // apply adjusts the header of a response with the given status.

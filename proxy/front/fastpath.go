@@ -288,6 +288,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	defer c.endRequest()
 	x.viewer = c.f.newViewer(x, x.method())
 	x.viewer.Secure, x.viewer.Certificate = c.records != nil, c.certName
+	x.viewer.Request = (*headerLines)(&x.fields)
 	if h := c.f.findHit(c.requestCtx, x, c); h != nil {
 		x.record.Protocol = "HTTP/1.1"
 		if err := c.f.sendHit(c.requestCtx, x, h, c); x.deferred == nil {

@@ -67,7 +67,7 @@ func FuzzParseFastRequest(f *testing.F) {
 			!strings.HasSuffix(in[:n], "\r\n\r\n") {
 			t.Errorf("%q: %+v", in[:n], h)
 		}
-		if got := r.allFields(); !reflect.DeepEqual(got, h.Header) {
+		if got := (*headerLines)(&r.fields).Clone(); !reflect.DeepEqual(got, h.Header) {
 			t.Errorf("%q: header %q, net/http has %q", in[:n], got, h.Header)
 		}
 		for name := range h.Header {

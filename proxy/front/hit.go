@@ -69,6 +69,7 @@ func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) 
 	}
 	x.isChecked = true
 	x.refusal = f.cfg.Gate.Check(ctx, v)
+	v.Request = nil // the viewer may outlive x
 	if x.refusal != nil || x.header.class > extendedRequest {
 		return nil
 	}

@@ -298,7 +298,10 @@ func (f *Front) checkHTTP(r *http.Request, x *exchange, path string) error {
 		}
 	}
 	v.CanRedirect = f.canRedirect(v)
-	return f.cfg.Gate.Check(r.Context(), v)
+	v.Request = r.Header
+	err := f.cfg.Gate.Check(r.Context(), v)
+	v.Request = nil
+	return err
 }
 
 // viewerOf is newViewer for a request that net/http has parsed.

@@ -21,6 +21,7 @@ func (f *Front) serveHTTP2Hit(w *http2Writer, r *http.Request, x *exchange) bool
 	}
 	x.viewer = f.newViewer(x, r.Method)
 	x.viewer.Secure, x.viewer.Certificate = true, clientCertName(r.TLS)
+	x.viewer.Request = r.Header
 	h := f.findHit(r.Context(), x, w)
 	if h == nil {
 		return false

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/proxy/forward"
+	"weir/proxy/optional"
 )
 
 // disconnectDelay is the longest time for which an inline request runs before its connection is watched.
@@ -25,7 +26,8 @@ var errConnNotReusable = errors.New("the response ends the connection")
 func (c *fastPathConn) serveInline(x *exchange, u *url.URL) error {
 	req := &http.Request{
 		Method: x.method(), URL: u, RequestURI: x.target, Proto: "HTTP/1.1", ProtoMajor: 1, ProtoMinor: 1,
-		Host: x.host, Header: x.allFields(), Body: http.NoBody, RemoteAddr: c.remoteAddr, TLS: c.tlsState,
+		Host: x.host, Header: (*headerLines)(&x.fields).Clone(), Body: http.NoBody, RemoteAddr: c.remoteAddr,
+		TLS: c.tlsState,
 	}
 	if !c.stallDeadline.IsZero() {
 		c.stallDeadline = time.Time{}
@@ -44,10 +46,15 @@ func (c *fastPathConn) serveInline(x *exchange, u *url.URL) error {
 	return err
 }
 
-// allFields returns the header of the request, as net/http would.
-func (r *fastPathRequest) allFields() http.Header {
-	h := make(http.Header, strings.Count(r.fields, "\n"))
-	forward.ParseFields(h, r.fields) // parse is stricter
+// headerLines is the header of a fastPathRequest, which is parsed in full only on demand.
+type headerLines string
+
+var _, _ optional.HeaderCloner = (*headerLines)(nil), http.Header(nil)
+
+// Clone returns the header as net/http would.
+func (l *headerLines) Clone() http.Header {
+	h := make(http.Header, strings.Count(string(*l), "\n"))
+	forward.ParseFields(h, string(*l)) // fastPathRequest.parse is stricter
 	delete(h, "Host")
 	return h
 }

@@ -37,9 +37,15 @@ type (
 	ViewerLimiter interface{ ViewerLimit() int }
 	// A LiveRestrictor may exclude time-shift.
 	LiveRestrictor interface{ IsLiveOnly() bool }
+	// A RequestGrant may rest on any header of one request, so that not even a lower tier may share the response.
+	RequestGrant interface{ IsPerRequest() bool }
 	// A TokenHolder may have a token that gives other URLs the same grant.
 	TokenHolder interface{ URLToken() string }
 )
+
+// A HeaderCloner is the Request of an HTTP proxy.Viewer during proxy.Admitter's Check. Clone returns a copy of the
+// request's header, without Host.
+type HeaderCloner interface{ Clone() http.Header }
 
 // A Syncer is a cache that can make its purges survive a power loss.
 type Syncer interface{ Sync(context.Context) }

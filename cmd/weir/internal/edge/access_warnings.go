@@ -38,7 +38,7 @@ func (c *Config) credentialWarnings() (all []string) {
 // tokenParameters returns the query parameters that admission control removes.
 func (c *Config) tokenParameters() []string {
 	a := c.Admission
-	if a.Keys+a.JWT+a.Users+a.Hook+c.Front.ClientCA == "" {
+	if a.Keys+a.JWT+a.Users+a.Hook+a.PublishHook+c.Front.ClientCA == "" {
 		return nil
 	}
 	return (&credentials.Options{Tokens: a.Tokens}).TokenParameters()
