@@ -295,3 +295,13 @@ func TestACLFileEncodings(t *testing.T) {
 		}
 	}
 }
+
+func TestAddressListPathMayHaveASpace(t *testing.T) {
+	file := proxytest.File(t, "my list.txt", []byte("192.0.2.1\n"))
+	g := newTestGate(t, "-admission.deny", "192.0.2.2 192.0.2.3, "+file, "-admission.allow", "192.0.2.0/29  ::1")
+	for host, want := range map[byte]bool{1: false, 2: false, 3: false, 4: true, 8: false} {
+		if got := g.IsAddressAllowed(netip.AddrFrom4([4]byte{192, 0, 2, host})); got != want {
+			t.Errorf("192.0.2.%d is allowed: %v, want %v", host, got, want)
+		}
+	}
+}

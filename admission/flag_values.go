@@ -2,6 +2,7 @@ package admission
 
 import (
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -30,6 +31,25 @@ func (l *pathList) Set(s string) error { return (*StringList)(l).Set(pathrule.Es
 
 // String implements flag.Value.
 func (l *pathList) String() string { return (*StringList)(l).String() }
+
+// An addressList is a StringList of IP prefixes and files. Spaces do not split the name of a file that exists.
+type addressList StringList
+
+// Set implements flag.Value.
+func (l *addressList) Set(s string) error {
+	for entry := range strings.SplitSeq(s, ",") {
+		entry = strings.Trim(entry, " ")
+		if info, err := os.Stat(entry); err == nil && !info.IsDir() {
+			*l = append(slices.Clip(*l), entry)
+		} else if err := (*StringList)(l).Set(entry); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// String implements flag.Value.
+func (l *addressList) String() string { return (*StringList)(l).String() }
 
 // Classes is a flag that lists priority classes, sorted by descending share.
 type Classes []Class

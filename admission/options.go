@@ -147,10 +147,10 @@ func (o *Options) protectionFlags(fs *flag.FlagSet) {
 			"disables the check")
 	fs.IntVar(&o.ShedFiles, "admission.shed-files", 90,
 		"open file descriptors in `percent` of the limit at which new viewers are refused. 0 disables the check")
-	fs.Var(&o.Allow, "admission.allow",
+	fs.Var((*addressList)(&o.Allow), "admission.allow",
 		"allowed IP `prefix`, such as 10.0.0.0/8, or a file with one per line that is reloaded when it changes; "+
 			"repeatable. If set, all other addresses are refused")
-	fs.Var(&o.Deny, "admission.deny",
+	fs.Var((*addressList)(&o.Deny), "admission.deny",
 		"denied IP `prefix`, or a file with one per line; repeatable. It takes precedence over -admission.allow")
 	fs.IntVar(&o.Ban, "admission.ban", 0,
 		"number of failed logins or malformed requests per minute after which a client address is banned, for one "+
