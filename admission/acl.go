@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"net/http"
 	"net/netip"
+	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -23,23 +25,29 @@ import (
 type acl struct {
 	allow, deny  prefixSet
 	hasAllowList bool // an allow list is configured, even if its file is empty
+
+	publishers       prefixSet
+	limitsPublishers bool // like hasAllowList
+
 	// Preallocated results of check. They are read-only.
 	denied, unlisted *proxy.Refusal
 }
 
-// newACL parses Options.Allow and Options.Deny. An entry that is neither a prefix nor an address is a file name. It
-// returns nil if both are empty.
+// newACL parses Options.Allow, Options.Deny and Options.PublishFrom. An entry that is neither a prefix nor an address
+// is a file name. It returns nil if all are empty.
 func newACL(o *Options, log *zap.Logger) (*acl, error) {
-	if len(o.Allow) == 0 && len(o.Deny) == 0 {
+	if len(o.Allow)+len(o.Deny)+len(o.PublishFrom) == 0 {
 		return nil, nil
 	}
 	allow, errAllow := newPrefixSet("admission.allow", o.Allow, log)
 	deny, errDeny := newPrefixSet("admission.deny", o.Deny, log)
-	if err := errors.Join(errAllow, errDeny); err != nil {
+	publishers, errPublishers := newPrefixSet("admission.publish-from", o.PublishFrom, log)
+	if err := errors.Join(errAllow, errDeny, errPublishers); err != nil {
 		return nil, err
 	}
 	return &acl{
 		allow: allow, deny: deny, hasAllowList: len(o.Allow) > 0,
+		publishers: publishers, limitsPublishers: len(o.PublishFrom) > 0,
 		denied:   refuse(proxy.Forbidden, "address is in -admission.deny"),
 		unlisted: refuse(proxy.Forbidden, "address is not in -admission.allow"),
 	}, nil
@@ -60,6 +68,33 @@ func (l *acl) check(a netip.Addr) error {
 	return nil
 }
 
+// allowsPublisher reports whether v's address may publish. If proxy headers disagree about it, both must be listed.
+func (l *acl) allowsPublisher(v *proxy.Viewer) bool {
+	if l == nil || !l.limitsPublishers {
+		return true
+	}
+	isListed := func(a netip.Addr) bool { return l.publishers.contains(a.Unmap()) }
+	return isListed(v.Addr.Addr()) && (v.Otherwise == nil || isListed(*v.Otherwise))
+}
+
+// isPublishing reports whether v publishes here, or through this edge at an HTTP origin: as an Icecast source, with
+// WHIP, or by uploading segments. If viewers need credentials, the other write methods take the permission to publish
+// too. A POST may be a viewer's, for WHEP, a DRM license or analytics.
+func isPublishing(v *proxy.Viewer, hasCredentials bool) bool {
+	if v.Publish || v.Protocol != "http" {
+		return v.Publish
+	}
+	switch v.Method {
+	case http.MethodGet, http.MethodHead, http.MethodOptions:
+		return false
+	case http.MethodPost:
+		return strings.EqualFold(path.Base(v.Path), "whip")
+	case http.MethodPut, "SOURCE":
+		return true
+	}
+	return hasCredentials
+}
+
 // run reloads the list files when they change, until ctx is done.
 func (l *acl) run(ctx context.Context) {
 	if l == nil {
@@ -67,7 +102,7 @@ func (l *acl) run(ctx context.Context) {
 	}
 	var watches sync.WaitGroup
 	defer watches.Wait()
-	for _, f := range slices.Concat(l.allow.files, l.deny.files) {
+	for _, f := range slices.Concat(l.allow.files, l.deny.files, l.publishers.files) {
 		watches.Go(func() { f.Watch(ctx) })
 	}
 }
@@ -78,7 +113,7 @@ func (l *acl) ready() error {
 		return nil
 	}
 	var errs []error
-	for _, f := range slices.Concat(l.allow.files, l.deny.files) {
+	for _, f := range slices.Concat(l.allow.files, l.deny.files, l.publishers.files) {
 		errs = append(errs, f.Ready())
 	}
 	return proxy.JoinReadiness(errs...)

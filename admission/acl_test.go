@@ -305,3 +305,52 @@ func TestAddressListPathMayHaveASpace(t *testing.T) {
 		}
 	}
 }
+
+func TestPublishFrom(t *testing.T) {
+	inside, outside := proxytest.Addr(1).Addr(), proxytest.Addr(2).Addr()
+	from := "-admission.publish-from=" + inside.String()
+	open := newTestGate(t, from)
+	users := strings.TrimSpace(userLine("ann", "pw")) + " publish=/live\n"
+	secured := newTestGate(t, from, "-admission.users", proxytest.File(t, "users", []byte(users)))
+	f := func(g *Gate, protocol, method, path string, wantOutside proxy.Reason) {
+		t.Helper()
+		for n, want := range map[int]proxy.Reason{1: "", 2: wantOutside} {
+			v := proxytest.NewViewer(protocol, path, n)
+			v.Method, v.Publish, v.Authorization = method, method == "PUBLISH", proxytest.BasicAuth("ann", "pw")
+			got := proxytest.ReasonOf(g.Check(t.Context(), v))
+			if got != want || v.CanWrite != (g == secured && n == 1) {
+				t.Errorf("%s %s %s from client %d: %q and CanWrite %v, want %q",
+					protocol, method, path, n, got, v.CanWrite, want)
+			}
+		}
+	}
+	for _, g := range []*Gate{open, secured} {
+		for _, protocol := range []string{"rtsp", "rtmp", "srt", "http"} {
+			f(g, protocol, "PUBLISH", "/live/show", proxy.Forbidden)
+		}
+		f(g, "http", "PUT", "/live/show/1.ts", proxy.Forbidden)
+		f(g, "http", "SOURCE", "/live/radio", proxy.Forbidden)
+		f(g, "http", "POST", "/live/show/whip", proxy.Forbidden)
+		f(g, "http", "POST", "/live/show/whep", "")
+		f(g, "http", "GET", "/live/show/1.ts", "")
+		f(g, "rtmp", "PLAY", "/live/show", "")
+	}
+	f(open, "http", "DELETE", "/live/show/whep/1", "")
+	f(secured, "http", "DELETE", "/live/show/1.ts", proxy.Forbidden)
+
+	encoder := func(otherwise *netip.Addr) *proxy.Viewer {
+		v := proxytest.NewViewer("rtmp", "/live/show", 1)
+		v.Publish, v.Otherwise = true, otherwise
+		return v
+	}
+	if got := proxytest.ReasonOf(secured.Check(t.Context(), encoder(nil))); got != proxy.Unauthorized {
+		t.Errorf("a listed encoder without credentials: %q", got)
+	}
+	if got := proxytest.ReasonOf(open.Check(t.Context(), encoder(&outside))); got != proxy.Forbidden {
+		t.Errorf("an encoder with two addresses: %q", got)
+	}
+	empty := newTestGate(t, "-admission.publish-from", proxytest.File(t, "empty", nil))
+	if got := proxytest.ReasonOf(empty.Check(t.Context(), encoder(nil))); got != proxy.Forbidden {
+		t.Errorf("with an empty list: %q", got)
+	}
+}

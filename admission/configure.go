@@ -54,7 +54,7 @@ func newPolicy(o *Options, before *reloadablePolicy, log *zap.Logger) (*reloadab
 }
 
 // aclOptions returns the options that the address lists depend on, for comparison.
-func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny} }
+func (o *Options) aclOptions() any { return [...]StringList{o.Allow, o.Deny, o.PublishFrom} }
 
 // policy returns the options, address lists, authenticator and rate limiter that are currently in effect.
 func (g *Gate) policy() *reloadablePolicy { return g.current.Load() }

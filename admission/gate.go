@@ -27,6 +27,7 @@ import (
 	"weir/proxy/host"
 	"weir/proxy/httprule"
 	"weir/proxy/manifest"
+	"weir/proxy/outcome"
 	"weir/proxy/roster"
 )
 
@@ -308,11 +309,28 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 	if !needsCredentials {
 		return nil
 	}
-	err := r.credentials.Check(ctx, v, now)
-	if err == nil && g.tokens.isRevoked(tokenID(v)) {
+	return g.checkCredentials(ctx, r, v, now)
+}
+
+// checkCredentials is the last part of check. A publisher's address comes first, so that the auth hook is not asked.
+func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *proxy.Viewer, now time.Time) error {
+	mayPublish := r.acl.allowsPublisher(v)
+	if !mayPublish && isPublishing(v, r.credentials != nil) {
+		return errUnlistedPublisher
+	}
+	if err := r.credentials.Check(ctx, v, now); err != nil {
+		return err
+	}
+	v.CanWrite = v.CanWrite && mayPublish
+	if g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
 	}
-	return err
+	return nil
+}
+
+var errUnlistedPublisher = &proxy.Refusal{
+	Reason: proxy.Forbidden, Detail: "this address may not publish",
+	Err: outcome.AdmissionError("address is not in -admission.publish-from"),
 }
 
 // checkRules returns a refusal if a rule denies the stream at path.

@@ -38,6 +38,8 @@ type Options struct {
 	// Allow and Deny list IP prefixes, or files of prefixes. Deny takes precedence. If Allow is not empty, all other
 	// addresses are refused.
 	Allow, Deny StringList
+	// PublishFrom is like Allow, for publishers only.
+	PublishFrom StringList
 	// Ban is the number of failed logins or malformed requests within a minute that gets an address banned. Half as
 	// many suffice if another edge has banned it.
 	Ban int // default 0, no automatic bans
@@ -152,6 +154,9 @@ func (o *Options) protectionFlags(fs *flag.FlagSet) {
 			"repeatable. If set, all other addresses are refused")
 	fs.Var((*addressList)(&o.Deny), "admission.deny",
 		"denied IP `prefix`, or a file with one per line; repeatable. It takes precedence over -admission.allow")
+	fs.Var((*addressList)(&o.PublishFrom), "admission.publish-from",
+		"IP `prefix` from which clients may publish, or a file with one per line; repeatable. If set, all other "+
+			"publishers are refused. It replaces no credentials")
 	fs.IntVar(&o.Ban, "admission.ban", 0,
 		"number of failed logins or malformed requests per minute after which a client address is banned, for one "+
 			"minute at first and up to one hour. 0 disables automatic bans")
