@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/source"
 	"weir/proxy/stream"
 )
@@ -18,6 +19,7 @@ type Flags struct {
 	Latency     time.Duration // 0 for the default
 	IsImmediate bool
 	Passphrases string // see ParsePassphrases
+	Default     string // the stream ID of callers without one
 }
 
 // Declare declares the flags.
@@ -28,6 +30,9 @@ func (f *Flags) Declare(fs *flag.FlagSet) {
 	fs.BoolVar(&f.IsImmediate, "srt.immediate", false,
 		"pass on the packets of -srt publishers as soon as they are in order, and not after the latency. Each repair "+
 			"then pauses the stream")
+	fs.StringVar(&f.Default, "srt.default", "",
+		"`read:PATH` is the stream ID of a caller that sends none. It cannot publish or carry credentials. Empty "+
+			"refuses such callers")
 	fs.Var((*passphraseList)(&f.Passphrases), "srt.passphrase",
 		"`PATH=PASSPHRASE` requires AES encryption from the publishers and viewers of -srt at and below PATH; "+
 			"repeatable. The longest PATH applies, and may have several passphrases, each of 10 to 80 bytes")
@@ -42,13 +47,24 @@ func (f *Flags) Validate() error {
 	if err := source.CheckSRTLatency(f.Latency); err != nil && f.Latency != 0 {
 		errs = append(errs, fmt.Errorf("-srt.latency %v: %w", f.Latency, err))
 	}
+	if f.Default != "" && !isPlainReadID(f.Default) { // it may hold a password, so it is not quoted
+		errs = append(errs, errors.New("-srt.default: must be read:PATH, without credentials or a query"))
+	}
 	return errors.Join(errs...)
+}
+
+// isPlainReadID reports whether a stream ID only names a stream to play.
+func isPlainReadID(id string) bool {
+	path, isRead := strings.CutPrefix(id, "read:")
+	_, err := parseStreamID(proxy.Viewer{}, id)
+	return isRead && err == nil && !strings.ContainsAny(path, ":?#")
 }
 
 // Apply returns cfg with the values of the flags, which must be valid.
 func (f *Flags) Apply(cfg Config) Config {
 	cfg.Latency = cmp.Or(f.Latency, source.DefaultSRTLatency)
 	cfg.IsImmediate = f.IsImmediate
+	cfg.DefaultID = f.Default
 	cfg.Passphrases, _ = ParsePassphrases(f.Passphrases)
 	return cfg
 }

@@ -6,6 +6,7 @@
 package srt
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -51,6 +52,7 @@ type Config struct {
 	Latency      time.Duration
 	IsImmediate  bool // see srtconn.Config
 	Passphrases  Passphrases
+	DefaultID    string // stands in for an empty stream ID
 }
 
 // A Server serves SRT publishers and viewers.
@@ -79,7 +81,7 @@ func (s *Server) serve(ctx context.Context, r *srtconn.Request) {
 		s.refuse(r, nil, err)
 		return
 	}
-	v, err := parseStreamID(proxy.Viewer{Addr: r.Addr(), Protocol: "srt"}, r.StreamID())
+	v, err := parseStreamID(proxy.Viewer{Addr: r.Addr(), Protocol: "srt"}, cmp.Or(r.StreamID(), s.cfg.DefaultID))
 	if err != nil {
 		s.cfg.Gate.Offend(r.Addr().Addr(), proxy.BadRequest)
 		s.refuse(r, nil, &proxy.Refusal{Reason: proxy.BadRequest, Err: err})

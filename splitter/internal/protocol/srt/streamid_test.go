@@ -107,3 +107,17 @@ func TestStreamIDNamesAHost(t *testing.T) {
 		}
 	}
 }
+
+func TestDefaultStreamIDOnlyPlays(t *testing.T) {
+	for _, id := range []string{"", "read:live/cam", "read:/my%3Acam"} {
+		proxytest.Must(t, (&Flags{Default: id}).Validate())
+	}
+	for _, id := range []string{
+		"live/cam", "read:", "read:/", "read:a/../b", "publish:live/cam", "#!::r=live/cam,m=publish",
+		"read:live/cam:anna:s3cret", "read:live/cam:token=s3cret", "read:live/cam?token=s3cret",
+	} {
+		if err := (&Flags{Default: id}).Validate(); err == nil || strings.Contains(err.Error(), "s3cret") {
+			t.Errorf("-srt.default %s: %v", id, err)
+		}
+	}
+}
