@@ -318,12 +318,19 @@ func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *pro
 	if !mayPublish && isPublishing(v, r.credentials != nil) {
 		return errUnlistedPublisher
 	}
+	var isAmbiguous bool
+	if r.credentials != nil {
+		v.FlatStream, isAmbiguous = g.flatStream(v)
+	}
 	if err := r.credentials.Check(ctx, v, now); err != nil {
 		return err
 	}
 	v.CanWrite = v.CanWrite && mayPublish
 	if g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
+	}
+	if isAmbiguous {
+		return withholdFile(v)
 	}
 	return nil
 }
@@ -347,6 +354,7 @@ func (g *Gate) Explain(v *proxy.Viewer) []string {
 	if needsCredentials := g.resolve(v); !needsCredentials {
 		return nil
 	}
+	v.FlatStream, _ = g.flatStream(v)
 	return g.policy().credentials.Accepted(v, time.Now())
 }
 

@@ -86,7 +86,7 @@ func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if !ok || g == nil || g.Token == "" {
 		return ""
 	}
-	if m.cookie != "" && fitsCookie(m.cookie, g.Token) && !needsTokenInURIs(g) {
+	if m.cookie != "" && fitsCookie(m.cookie, g.Token) && !needsTokenInURIs(v, g) {
 		return ""
 	}
 	if !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {

@@ -99,6 +99,9 @@ type Viewer struct {
 
 	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
 	Route Route
+	// FlatStream is set by Check if the file at Path is in a folder with the rule option flat. Credentials for that
+	// stream then cover the file.
+	FlatStream string
 	// StreamOnly reports that the viewer's credentials allow access to the stream Route.Stream, but not to a file at
 	// Path.
 	StreamOnly bool

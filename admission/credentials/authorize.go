@@ -176,7 +176,8 @@ func (c *Authenticator) queryHook(
 		return c.hookFor(v).query(ctx, q)
 	}
 	other := r.Stream[1:]
-	if r.Exists || strings.HasPrefix(r.Suffix, "/") {
+	isStreamLikelier := r.Exists || (strings.HasPrefix(r.Suffix, "/") && v.FlatStream == "")
+	if isStreamLikelier {
 		q.Path, other = other, q.Path
 	}
 	g, err := c.hook.query(ctx, q)

@@ -78,6 +78,15 @@ type pathScope interface {
 	allowsStream(stream, path string) bool
 }
 
+// coversFile reports whether s covers the file that v requests. In a flat folder, a scope for the stream that is named
+// like the folder does not.
+func coversFile(s pathScope, v *proxy.Viewer) bool {
+	if v.FlatStream != "" {
+		return s.allowsStream(v.FlatStream, v.Path)
+	}
+	return s.Allows(v.Path)
+}
+
 // PathPrefixes is a set of paths that includes everything below them. "/a" matches "/a" and "/a/b" but not "/ab", and
 // "/" matches every path.
 type PathPrefixes []string
@@ -173,7 +182,7 @@ func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, 
 	}
 	stream := v.Route.Stream
 	a := fileOrStreamAccess{
-		file:   g.scope == nil || g.scope.Allows(v.Path),
+		file:   g.scope == nil || coversFile(g.scope, v),
 		stream: stream != "" && (g.scope == nil || g.scope.allowsStream(stream, v.Path)),
 	}
 	inScope := a.file || a.stream

@@ -35,7 +35,7 @@ func (c *Authenticator) newHookRequest(v *proxy.Viewer, s *requestCredentials, q
 		Action: "read", Protocol: v.Protocol, Path: v.Path, Query: query, UTC: pastStart(v),
 	}
 	if v.Protocol == "http" {
-		q.Protocol, q.Path = "hls", streamOfFile(v.Path)
+		q.Protocol, q.Path = "hls", cmp.Or(v.FlatStream, streamOfFile(v.Path))
 		// "Bearer user:password", for players that can only send a token
 		if user, password, _ := strings.Cut(s.token, ":"); s.tokenInHeader && strings.Count(s.token, ":") == 1 {
 			q.User, q.Password, q.Token = user, password, ""

@@ -56,7 +56,7 @@ func (p *mediaMTXPermissions) allow(v *proxy.Viewer) (ok, recorded bool) {
 		recorded = !live && p.playback.allowsStream(v.Path, v.Path)
 		return live || recorded, recorded
 	}
-	if p.read.Allows(v.Path) {
+	if coversFile(p.read, v) {
 		return true, false
 	}
 	recorded = p.playback.Allows(v.Path) && isRecordingFile(v.Path)

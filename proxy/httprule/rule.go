@@ -27,6 +27,7 @@ type Rule struct {
 	hidden   namePatterns
 	sites    siteList
 	readOnly toggle
+	flat     toggle
 
 	credentials Credentials
 	dropped     []string // names of request headers
@@ -68,6 +69,10 @@ func (r *Rule) options() pathrule.Options {
 		{Name: hideHeaderOption, Kind: pathrule.List, Value: &r.hidden, Arg: "NAME", Help: "may have a *"},
 		{Name: "cors", Kind: pathrule.List, Value: &r.sites, Arg: "SITE", Help: "only these sites may read responses"},
 		{Name: "read-only", Kind: pathrule.Toggle, Value: &r.readOnly, Help: "only GET, HEAD and OPTIONS"},
+		{
+			Name: "flat", Kind: pathrule.Toggle, Value: &r.flat,
+			Help: "for access, NAME.m3u8 and NAME-12.ts directly in this folder belong to the stream NAME",
+		},
 		{Name: "https-only", Kind: pathrule.Toggle, Value: &r.httpsOnly, Help: "redirect to HTTPS"},
 		{Name: "redirect", Value: &r.redirect, Arg: "PATH|URL", Help: "302, with the rest of the path and the query"},
 		{

@@ -34,6 +34,8 @@ type Set struct {
 
 	answering ruleTable // the rules with an option that answers
 	folded    ruleTable // the same, by the fold of their paths
+
+	flat, foldedFlat map[string]bool // the folders with the option flat, and their folds; nil if there are none
 }
 
 type ruleTable = pathrule.Table[[]*Rule]
@@ -97,6 +99,9 @@ func (s *Set) add(path, options string) error {
 	r := &Rule{Path: path, Index: s.values}
 	same, _ := s.table.Get(patternOf(path))
 	if err := r.parse(options, same); err != nil {
+		return err
+	}
+	if err := s.addFlat(r); err != nil {
 		return err
 	}
 	s.all = append(s.all, r)
