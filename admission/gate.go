@@ -329,6 +329,9 @@ func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *pro
 	if g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
 	}
+	if r.o.Carry == "cookie" && isTVFile(v) && hasQueryToken(v) { // as it would be with the cookie
+		v.Protected = true
+	}
 	if isAmbiguous {
 		return withholdFile(v)
 	}

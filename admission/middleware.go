@@ -39,7 +39,7 @@ func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, viewers vi
 	switch o.Carry {
 	case "cookie":
 		w.cookie, w.tokenParam = o.Cookie, w.tokenParams[0]
-	case "query":
+	case "query", "path":
 		w.tokenParam = w.tokenParams[0]
 	}
 	w.templates = newTemplateCache(w.tokenParam)

@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -69,7 +70,7 @@ type Options struct {
 	// Tokens lists the query parameters that may carry a token.
 	Tokens StringList // default: token and jwt
 	// Carry selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query" (added to
-	// the URIs in playlists and manifests), or "off".
+	// the URIs in playlists and manifests), "path" (like query, and a token may also begin the path), or "off".
 	Carry string // default cookie
 	// Cookie is the name of the cookie that carries a token.
 	Cookie string // default weir-token
@@ -204,8 +205,9 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 		"`names` of the query parameters that carry a token, which are not forwarded to origins; repeatable. The "+
 			"default is token and jwt")
 	fs.StringVar(&o.Carry, "admission.carry", "cookie",
-		"`cookie|query|off`: how a token in the URL of a playlist or page reaches segment requests. query adds it to "+
-			"the URIs in HLS playlists and DASH manifests, for players without cookies")
+		"`cookie|query|path|off`: how a token in the URL of a playlist or page reaches segment requests. For players "+
+			"without cookies, query adds it to the URIs in HLS playlists and DASH manifests, and path also accepts "+
+			"links that begin with /token=TOKEN/, whose playlists need no change")
 	fs.StringVar(&o.Cookie, "admission.cookie", "weir-token", "`name` of the token cookie")
 }
 
@@ -241,8 +243,8 @@ func (o *Options) Validate() error {
 	bad(o.Hook+o.PublishHook != "" && o.HookTimeout <= 0,
 		"-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
-	bad(o.Carry != "cookie" && o.Carry != "query" && o.Carry != "off",
-		"-admission.token-transport %q: must be cookie, query or off", o.Carry)
+	bad(!slices.Contains([]string{"cookie", "query", "path", "off"}, o.Carry),
+		"-admission.token-transport %q: must be cookie, query, path or off", o.Carry)
 	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required",
 		"-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
 	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name",
@@ -267,6 +269,7 @@ func (o *Options) credentials() *credentials.Options {
 		JWTPaths: o.JWTPaths, HookFormat: o.HookFormat, PublishHook: o.PublishHook,
 		Users: o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
 		Certificates: o.certificates, Tokens: o.Tokens, Cookie: o.Cookie, Trusted: o.trusted,
+		HasPathTokens: o.Carry == "path",
 	}
 	for _, p := range o.Anonymous {
 		if clean, err := proxy.CleanPath(p); err == nil {

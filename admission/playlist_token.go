@@ -23,24 +23,20 @@ import (
 	"weir/proxy/manifesturi"
 )
 
-// addTokenToHLS adds the query parameter name=token to every relative URI in an HLS playlist (RFC 8216). Players drop
-// the query of the playlist URL when they resolve those URIs. URIs with a host are left unchanged, so that the token
-// does not leak to another server.
-func addTokenToHLS(playlist []byte, name, token string) []byte {
+// addToken adds the query parameter name=token to those URIs of a playlist or MPD that need it for v. Those of other
+// hosts never do, so that the token does not leak.
+func addToken(text []byte, isMPD bool, v *proxy.Viewer, name, token string) []byte {
 	escaped := url.QueryEscape(token)
-	return manifesturi.ReplaceInHLS(playlist, func(uri string) string { return withParameter(uri, name, escaped) })
+	return replaceURIs(text, isMPD, func(uri string, n tokenNeed) string {
+		if !n.isFor(v) {
+			return uri
+		}
+		return withParameter(uri, name, escaped)
+	})
 }
 
-// withToken is withParameter for a token that is not escaped yet.
-func withToken(uri, name, token string) string {
-	return withParameter(uri, name, url.QueryEscape(token))
-}
-
-// withParameter appends name=value to the query of uri, unless uri may name another host or already has the parameter.
+// withParameter appends name=value to the query of uri, unless it already has the parameter.
 func withParameter(uri, name, value string) string {
-	if uri == "" || manifesturi.MayNameHost(uri) {
-		return uri
-	}
 	base, fragment, _ := strings.Cut(uri, "#")
 	if fragment != "" {
 		fragment = "#" + fragment
@@ -58,26 +54,12 @@ func withParameter(uri, name, value string) string {
 	return base + sep + name + "=" + value + fragment
 }
 
-// addTokenToMPD is addTokenToHLS for a DASH manifest (ISO/IEC 23009-1 §5.3.9). A manifest that might resolve its URIs
-// against another host is returned unchanged.
-func addTokenToMPD(mpd []byte, name, token string) []byte {
-	if manifesturi.BaseOf(string(mpd)) == manifesturi.Foreign {
-		return mpd
-	}
-	return manifesturi.ReplaceInMPD(mpd, func(uri string, _ manifesturi.Base) string {
-		if strings.HasSuffix(uri, "/") { // the BaseURL of a directory, whose query would not be inherited
-			return uri
-		}
-		return withToken(uri, name, token)
-	})
-}
-
 // How many bytes of a response are buffered in order to add a token to its URIs. A longer HLS playlist is rewritten in
 // pieces. An MPD cannot be, since a BaseURL also applies to the templates before it.
 const maxHLSBuffer, maxMPDBuffer = 1 << 20, manifest.MaxSize
 
 // playlistToken returns the token to add to the URIs of the requested playlist, or "". A token is added only if it came
-// in the playlist's own URL, and no cookie carries it.
+// in the playlist's own URL, and no cookie can be relied on to carry it.
 func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if m.tokenParam == "" {
 		return ""
@@ -92,11 +74,17 @@ func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
 		return ""
 	}
-	_, query, _ := strings.Cut(v.Target, "?")
-	if shown, _ := credentials.TokenFromQuery(query, m.tokenParams, false); shown != g.Token {
+	if v.PathToken == "" && !hasInQuery(v, m.tokenParams, g.Token) {
 		return ""
 	}
 	return g.Token
+}
+
+// hasInQuery reports whether the query of v has the token under one of the names.
+func hasInQuery(v *proxy.Viewer, names []string, token string) bool {
+	_, query, _ := strings.Cut(v.Target, "?")
+	shown, _ := credentials.TokenFromQuery(query, names, false)
+	return shown == token
 }
 
 // isMPD reports whether path is that of an MPD or of a patch for one.
@@ -107,7 +95,8 @@ func isMPD(path string) bool {
 // manifestBuffers holds the *[]byte for a manifest before it is compressed, with or without its tokens.
 var manifestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-// serveWithToken requests the playlist whole and uncompressed from the next handler, and adds the token to its URIs.
+// serveWithToken requests the playlist whole from the next handler, and adds the token to its URIs. It has it
+// uncompressed, unless the token is in the path, since few playlists then need a change.
 func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, plan *responsePlan) {
 	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ",")) && !m.hasNoTransformRule(r)
 	r = r.Clone(r.Context())
@@ -118,6 +107,9 @@ func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, pla
 	c := &playlistTokenInjector{
 		ResponseWriter: rw, head: r.Method == http.MethodHead, acceptsGzip: acceptsGzip,
 		tokenRewriter: m.newTokenRewriter(proxy.ViewerFrom(r.Context()), r.URL.Path, plan.token), buf: (*buf)[:0],
+	}
+	if acceptsGzip && c.mayKeep() {
+		r.Header.Set("Accept-Encoding", "gzip")
 	}
 	m.serve(c, r, plan)
 	c.finish()
@@ -150,17 +142,19 @@ func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy
 		r.Done, r.await = r.done, r.wait
 	}
 	r.request = *p
-	r.request.AcceptEncoding, r.request.Range = "", ""
-	r.request.IsExtended = true
-	r.request.RewriteLimit = maxFastRewrite
+	r.request.Range, r.request.IsExtended = "", true
+	r.rewriter = m.newTokenRewriter(p.Viewer, p.Path, token)
+	if !r.rewriter.mayKeep() {
+		r.request.AcceptEncoding, r.request.RewriteLimit = "", maxFastRewrite
+	}
 	h := m.hitManifest(&r.request)
 	r.request = proxy.FastRequest{}
 	if h == nil {
+		r.rewriter = tokenRewriter{}
 		tokenResponses.Put(r)
 		return nil
 	}
 	r.original, r.WriteTimeout = h, h.WriteTimeout
-	r.rewriter = m.newTokenRewriter(p.Viewer, p.Path, token)
 	if h.Wait != nil {
 		r.Wait = r.await
 	} else {
@@ -205,10 +199,21 @@ func (r *tokenResponse) rewrite() {
 	h := r.original
 	r.Header, r.Body = h.Header, h.Body
 	r.Refusal = h.Refusal
-	if proxy.EncodedHeader(h.Header).Status() == http.StatusOK {
-		r.text = r.rewriter.appendTo(r.text[:0], joined(h.Body))
-		r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
+	header := proxy.EncodedHeader(h.Header)
+	coding := string(header.Get("Content-Encoding"))
+	if header.Status() != http.StatusOK || r.rewriter.canKeep(h.Body, coding) {
+		r.ZeroCopy, r.IsShared = h.ZeroCopy, h.IsShared
+		return
 	}
+	text, ok := manifest.Decode(joined(h.Body), coding)
+	if !ok {
+		return
+	}
+	r.text = r.rewriter.appendTo(r.text[:0], text)
+	if manifest.IsGzip(coding) {
+		r.text = new(deflate.Stream).Append(nil, r.text, true)
+	}
+	r.Header, r.Body = rewrittenHeader(h.Header, len(r.text)), append(r.body[:0], r.text)
 }
 
 // done implements FastResponse.Done.
@@ -238,30 +243,41 @@ func rewrittenHeader(h proxy.EncodedHeader, size int) []byte {
 type tokenRewriter struct {
 	templates   *templateCache
 	token, path string
-	grant       *credentials.Grant
+	viewer      *proxy.Viewer
 	isMPD       bool
 }
 
 func (m *middleware) newTokenRewriter(v *proxy.Viewer, path, token string) tokenRewriter {
-	grant := v.Grant.(*credentials.Grant)
-	return tokenRewriter{templates: m.templates, token: token, path: path, grant: grant, isMPD: isMPD(path)}
+	return tokenRewriter{templates: m.templates, token: token, path: path, viewer: v, isMPD: isMPD(path)}
+}
+
+// mayKeep reports whether relative URIs inherit the token, so that a manifest may need no change.
+func (t tokenRewriter) mayKeep() bool { return t.viewer.PathToken != "" }
+
+// canKeep reports whether a whole manifest with the given content coding needs no change.
+func (t tokenRewriter) canKeep(body [][]byte, coding string) bool {
+	isLost := func(n tokenNeed) bool { return n.isFor(t.viewer) }
+	return t.mayKeep() && !slices.ContainsFunc(t.templates.needsOf(body, coding, t.isMPD), isLost)
 }
 
 // appendTo appends text to b, with the token in its URIs.
 func (t tokenRewriter) appendTo(b, text []byte) []byte {
-	token := t.token
+	token, grant := t.token, t.viewer.Grant.(*credentials.Grant)
 	if t.isMPD {
-		token = t.grant.TokenForMPD(t.path, text)
-	} else if t.grant.IsForManifest() { // each URI may need another token
-		return append(b, manifesturi.ReplaceInHLS(text, func(uri string) string {
-			return withToken(uri, t.templates.name, t.grant.TokenFor(t.path, uri))
+		token = grant.TokenForMPD(t.path, text)
+	} else if grant.IsForManifest() { // each URI may need another token
+		return append(b, replaceURIs(text, false, func(uri string, n tokenNeed) string {
+			if !n.isFor(t.viewer) {
+				return uri
+			}
+			return withParameter(uri, t.templates.name, url.QueryEscape(grant.TokenFor(t.path, uri)))
 		})...)
 	}
 	var clock []byte
 	if t.isMPD {
 		text, clock = cutClock(text)
 	}
-	return append(t.templates.appendWithToken(b, text, token, t.isMPD), clock...)
+	return append(t.templates.appendWithToken(b, text, t.isMPD, t.viewer, token), clock...)
 }
 
 // mpdClock matches the end of an MPD that states the time of the request, as Weir's own do (ISO/IEC 23009-1 §5.8.5.7).
@@ -294,7 +310,7 @@ type playlistTokenInjector struct {
 // Unwrap lets http.ResponseController reach the underlying writer.
 func (i *playlistTokenInjector) Unwrap() http.ResponseWriter { return i.ResponseWriter }
 
-// WriteHeader implements http.ResponseWriter. It removes the validators and length of a body that will be rewritten.
+// WriteHeader implements http.ResponseWriter.
 func (i *playlistTokenInjector) WriteHeader(code int) {
 	if code < http.StatusOK || i.wroteHeader {
 		i.ResponseWriter.WriteHeader(code)
@@ -308,13 +324,21 @@ func (i *playlistTokenInjector) WriteHeader(code int) {
 		i.ResponseWriter.WriteHeader(code)
 		return
 	}
+	if !i.mayKeep() {
+		i.markRewritten()
+	}
+	if i.head {
+		i.ResponseWriter.WriteHeader(code)
+	}
+}
+
+// markRewritten removes the validators and the length of the original body.
+func (i *playlistTokenInjector) markRewritten() {
+	h := i.Header()
 	for _, name := range bodyHeaders {
 		h.Del(name)
 	}
 	cachecontrol.MarkPrivate(h) // the body has the token
-	if i.head {
-		i.ResponseWriter.WriteHeader(code)
-	}
 }
 
 // Write implements io.Writer.
@@ -373,6 +397,7 @@ func (i *playlistTokenInjector) spill() error {
 // encode returns the bytes to send for the next piece of the manifest.
 func (i *playlistTokenInjector) encode(piece []byte, isLast bool) []byte {
 	if !i.hasSpilled {
+		i.markRewritten()
 		i.chooseCoding(!isLast || len(piece) > maxFastRewrite)
 	}
 	if i.gzip == nil {
@@ -412,8 +437,12 @@ func (i *playlistTokenInjector) finish() {
 	if !i.buffering || i.head {
 		return
 	}
+	if !i.hasSpilled && i.canKeep([][]byte{i.buf}, i.coding) {
+		i.writeKept()
+		return
+	}
 	limit := maxHLSBuffer
-	if i.isMPD {
+	if i.isMPD || i.mayKeep() {
 		limit = maxMPDBuffer
 	}
 	text, ok := manifest.DecodeUpTo(i.buf, i.coding, i.bufferLimit(limit))
@@ -426,4 +455,12 @@ func (i *playlistTokenInjector) finish() {
 		i.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	}
 	i.ResponseWriter.Write(text) //nolint:errcheck // the client has disconnected
+}
+
+// writeKept sends the buffered manifest as it is.
+func (i *playlistTokenInjector) writeKept() {
+	i.Header().Set("Content-Length", strconv.Itoa(len(i.buf)))
+	if _, err := i.ResponseWriter.Write(i.buf); err != nil {
+		i.takeBuffer()
+	}
 }

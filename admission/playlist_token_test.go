@@ -15,6 +15,10 @@ import (
 	"weir/proxy"
 )
 
+func addTokenToHLS(text []byte, name, token string) []byte {
+	return addToken(text, false, &proxy.Viewer{}, name, token)
+}
+
 func TestAddTokenToHLS(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
@@ -59,7 +63,7 @@ func TestAddTokenToHLS(t *testing.T) {
 func TestAddTokenToMPD(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := string(addTokenToMPD([]byte(in), "token", "x.y")); got != want {
+		if got := string(addToken([]byte(in), true, &proxy.Viewer{}, "token", "x.y")); got != want {
 			t.Errorf("carryMPD(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -75,7 +79,7 @@ func TestAddTokenToMPD(t *testing.T) {
 		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`,
 		`<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,
 	} {
-		if got := string(addTokenToMPD([]byte(same), "token", "x.y")); strings.Contains(got, "x.y") {
+		if got := string(addToken([]byte(same), true, &proxy.Viewer{}, "token", "x.y")); strings.Contains(got, "x.y") {
 			t.Errorf("%q became %q", same, got)
 		}
 	}

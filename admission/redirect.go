@@ -182,10 +182,12 @@ func canRedirect(v *proxy.Viewer) bool {
 	return v.CanRedirect && !v.Publish && !needsPassword
 }
 
-// credentialParameter returns the query parameter that replaces the cookie, header or password of v, or "".
+// credentialParameter returns the query parameter that replaces the path token, cookie, header or password of v, or "".
 func credentialParameter(v *proxy.Viewer) string {
 	grant, ok := v.Grant.(*credentials.Grant)
 	switch {
+	case v.PathToken != "":
+		return v.Taken.Parameters[0] + "=" + url.QueryEscape(v.PathToken)
 	case !ok, grant.RedirectToken(v) == "", roster.WithoutMark(v.CredentialQuery()) != "":
 		return ""
 	case grant.Token == "" && (v.Route.IsPage() || playlist.Of(v.Path) == playlist.Page):

@@ -9,6 +9,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/manifesturi"
 )
 
 // A template gives the same bytes as rewriting the manifest for each token.
@@ -16,10 +17,14 @@ func FuzzTokenTemplate(f *testing.F) {
 	f.Add([]byte("#EXTM3U\r\n#EXT-X-MAP:URI=\"i.mp4?a=1\"\nhttp://a/b.ts\nc.ts#d\ne.ts?token=f\ng.ts"), "a+b/&<")
 	f.Add([]byte(`<MPD><BaseURL> a.mp4 </BaseURL><Period><S media='1?a&amp;b' index="//a/b"/>`), "x.y")
 	f.Add([]byte{}, "x.y")
-	c := newTemplateCache("token")
+	c, v := newTemplateCache("token"), &proxy.Viewer{Host: "a"}
+	normalize := func(uri string, _ manifesturi.Base) string { return uri + "!" }
 	f.Fuzz(func(t *testing.T, text []byte, token string) {
 		for _, isMPD := range []bool{false, false, true, true} { // the second request makes the template
-			got, want := c.appendWithToken(nil, text, token, isMPD), addToken(text, "token", token, isMPD)
+			got, want := c.appendWithToken(nil, text, isMPD, v, token), addToken(text, isMPD, v, "token", token)
+			if isMPD { // a template also normalizes the XML of the URLs that are for other viewers
+				got, want = manifesturi.ReplaceInMPD(got, normalize), manifesturi.ReplaceInMPD(want, normalize)
+			}
 			if !bytes.Equal(got, want) {
 				t.Errorf("%q became %q, want %q", text, got, want)
 			}

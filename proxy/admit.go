@@ -78,6 +78,7 @@ type Viewer struct {
 	Method        string
 	Host          string // the host in the request, with any port; empty if it names none
 	Target        string // request target as received, for Digest authentication; never log it
+	PathToken     string // decoded; Target and Path lack its segment; never log it; see package pathtoken
 	Query         string // may hold credentials before Check; do not log it until then
 	Authorization string // the Authorization header; never log it
 	Cookie        string // the Cookie header; never log it
@@ -97,14 +98,15 @@ type Viewer struct {
 	// client certificate or the client's address. Shared caches must then not store the response.
 	Protected bool
 
+	// StreamOnly reports that the viewer's credentials allow access to the stream Route.Stream, but not to a file at
+	// Path.
+	StreamOnly bool
+
 	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
 	Route Route
 	// FlatStream is set by Check if the file at Path is in a folder with the rule option flat. Credentials for that
 	// stream then cover the file.
 	FlatStream string
-	// StreamOnly reports that the viewer's credentials allow access to the stream Route.Stream, but not to a file at
-	// Path.
-	StreamOnly bool
 	// StreamCheck is set if the viewer's credentials allow access to a file at Path, but may not allow the stream
 	// Route.Stream. The handler must call it, and serve the stream only if it succeeds.
 	StreamCheck StreamChecker
@@ -152,6 +154,7 @@ type ConsumedCredentials struct {
 	Authorization bool     // the Authorization header
 	Cookie        string   // cookie name; empty if none
 	Parameters    []string // query parameter names
+	InPath        bool     // a token may come in the path, so links to this edge have it there
 }
 
 // Strip returns a raw query without the consumed parameters.

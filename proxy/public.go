@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"weir/proxy/pathtoken"
 )
 
 // ForwardedURL describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy
@@ -35,6 +37,20 @@ func PublicURL(r *http.Request, path string) *url.URL {
 	return u
 }
 
+// SignedURL is PublicURL with a token, in the form that links to this edge have. token may be empty.
+func SignedURL(r *http.Request, path, token string) *url.URL {
+	u, v := PublicURL(r, path), ViewerFrom(r.Context())
+	if token == "" || v.Taken == nil || len(v.Taken.Parameters) == 0 {
+		return u
+	}
+	if v.Taken.InPath {
+		pathtoken.Insert(u, v.Forwarded.Prefix, token)
+	} else {
+		u.RawQuery = v.Taken.Parameters[0] + "=" + url.QueryEscape(token)
+	}
+	return u
+}
+
 // CredentialQuery returns the parameters of the request's query that admission control has consumed, such as
 // "token=x". A link or a redirect to another path on this edge needs them again.
 func (v *Viewer) CredentialQuery() string {
@@ -45,4 +61,17 @@ func (v *Viewer) CredentialQuery() string {
 	return strings.Join(slices.DeleteFunc(strings.Split(query, "&"), func(pair string) bool {
 		return !hasName(pair, v.Taken.Parameters)
 	}), "&")
+}
+
+// IsOwnOrigin reports whether a URL with the given scheme, host and port leads where the viewer's own request went. An
+// empty scheme is that of the request.
+func (v *Viewer) IsOwnOrigin(scheme, host string) bool {
+	own, port := "http", ":80"
+	if v.IsHTTPS() {
+		own, port = "https", ":443"
+	}
+	ownHost := strings.TrimSuffix(cmp.Or(v.Forwarded.Host, v.Host), port)
+	host = strings.TrimSuffix(host, port)
+	isSameHost := len(host) == len(ownHost) && strings.EqualFold(host, ownHost) // so no Unicode case folding
+	return ownHost != "" && isSameHost && (scheme == "" || scheme == own)
 }

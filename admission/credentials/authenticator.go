@@ -96,8 +96,9 @@ func New(o *Options, log *zap.Logger) (*Authenticator, error) {
 	if len(o.Anonymous) > 0 {
 		c.anonymous, c.anonymousFrom = &Grant{scope: o.Anonymous}, o.AnonymousFrom
 	}
-	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie}
-	c.consumeHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, Authorization: true}
+	c.keepHeader = &proxy.ConsumedCredentials{Parameters: c.tokenParams, Cookie: o.Cookie, InPath: o.HasPathTokens}
+	c.consumeHeader = new(*c.keepHeader)
+	c.consumeHeader.Authorization = true
 	if err := errors.Join(c.readKeys(o, log), c.readSources(o, log)); err != nil {
 		return nil, err
 	}
@@ -208,6 +209,9 @@ func (c *Authenticator) CacheSize() (n, limit int) {
 func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Time) error {
 	if c == nil {
 		v.Subject = v.Certificate
+		if v.PathToken != "" {
+			return refuse(proxy.Forbidden, "the path has a token, but no source of credentials is configured")
+		}
 		return nil
 	}
 	query := v.Query
@@ -216,6 +220,10 @@ func (c *Authenticator) Check(ctx context.Context, v *proxy.Viewer, now time.Tim
 		v.Taken = c.consumeHeader
 	}
 	v.Query = v.Taken.Strip(query)
+	if v.PathToken != "" && v.Query != query { // the path wins, and no link may repeat the other token
+		path, _, _ := strings.Cut(v.Target, "?")
+		query, v.Target = v.Query, strings.TrimSuffix(path+"?"+v.Query, "?")
+	}
 	err := c.authenticate(ctx, v, query, now)
 	if v.Taken.Authorization {
 		v.Authorization = "" // only now, because authenticate needs it

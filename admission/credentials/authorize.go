@@ -26,12 +26,16 @@ func (c *Authenticator) authorize(
 	t := authResult{v: v, now: now}
 	isUserToken := c.users != nil && strings.HasPrefix(s.token, userTokenPrefix)
 	user, password, hasLogin := s.login()
+	// No other credentials excuse a wrong token in the path, which could get a request past a front proxy's rules.
+	hasCertificate := v.Certificate != "" && v.PathToken == ""
 	switch {
 	case isUserToken && v.Publish: // it is part of the URLs in a channel list
 		return refuse(proxy.Forbidden, "the token of a channel list does not allow publishing")
+	case v.PathToken != "" && v.Publish:
+		return refuse(proxy.Forbidden, "a token in the path does not allow publishing; pass it in the query")
 	case isUserToken && t.accept(c.users.token(ctx, s.token, v.Addr.Addr())):
 	case s.token != "" && !isUserToken && t.accept(c.token(s.token, now)):
-	case v.Certificate != "" && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
+	case hasCertificate && !v.Publish && t.accept(c.certificate(v.Certificate, now)):
 	case s.digest && c.users != nil && t.accept(c.users.digest(v, now)):
 	case hasLogin && c.users != nil && t.accept(c.users.basic(ctx, basicLogin{user, password, v.Addr.Addr()})):
 	case c.canBeAnonymous(v) && t.acceptAnonymous(c.anonymous, c.users == nil && c.hook == nil):
@@ -56,7 +60,7 @@ func (c *Authenticator) authorize(
 		t.grant, v.HasStreamToken = c.withUserToken(*t.grant, v, password), true
 	}
 	c.apply(t.grant, v, now)
-	v.CanWrite = s.isPresent() && !isUserToken && t.grant.canPublish(v.Path)
+	v.CanWrite = s.isPresent() && !isUserToken && v.PathToken == "" && t.grant.canPublish(v.Path)
 	v.Protected = c.isProtected(v, s, t.grant, now)
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
 	switch {
@@ -155,6 +159,9 @@ func (c *Authenticator) apply(g *Grant, v *proxy.Viewer, now time.Time) {
 func (c *Authenticator) hookFor(v *proxy.Viewer) hookAuthenticator {
 	if v.Publish && (c.publishHook != nil || c.hookFormat != formatMediaMTX) {
 		return c.publishHook
+	}
+	if v.PathToken != "" && c.hookFormat == formatForward { // the service would approve without seeing the token
+		return nil
 	}
 	return c.hook
 }

@@ -35,6 +35,8 @@ type Options struct {
 	// token cookie.
 	Tokens []string
 	Cookie string
+	// HasPathTokens reports that a token may come in the path.
+	HasPathTokens bool
 	// Classes lists the priority classes that credentials may name, lowest last. If it is empty, any name is accepted.
 	Classes []string
 	// Trusted lists load balancers and proxies. They are exempt from the per-client limit on pending password checks.

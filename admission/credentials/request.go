@@ -24,7 +24,7 @@ const (
 type requestCredentials struct {
 	token          string // empty if there is none
 	tokenInHeader  bool   // token came from the Authorization header
-	tokenInURL     bool   // token came from the query
+	tokenInURL     bool   // token came from the query or the path
 	basic          bool   // user and password came from Basic authentication
 	user, password string
 	digest         bool // the Authorization header uses Digest
@@ -49,14 +49,16 @@ func (c *requestCredentials) isInHeader() bool {
 }
 
 // parseCredentials extracts the credentials of a request. query is the original query, and names are its token
-// parameters. The cookie is used only if there is no other token. It returns Unauthorized for an invalid token, and
-// BadRequest for more than one (RFC 6750 §2).
+// parameters. A token in the path overrides all others, and the cookie is used only if there is no other. It returns
+// Unauthorized for an invalid token, and BadRequest for more than one (RFC 6750 §2).
 func parseCredentials(v *proxy.Viewer, query string, names []string, cookie string) (s requestCredentials, err error) {
 	queryToken, n := TokenFromQuery(query, names, v.Protocol == "rtsp")
 	s.parseAuthorization(v.Authorization)
 	// A redirect puts a token in place of the header, which some clients send again.
 	isInBoth := n > 0 && s.token != "" && !roster.IsRedirected(v)
 	switch {
+	case v.PathToken != "":
+		s = requestCredentials{token: v.PathToken, tokenInURL: true, tokenInHeader: s.tokenInHeader}
 	case n > 1 || isInBoth:
 		return s, refuse(proxy.BadRequest, "request has more than one token")
 	case n > 0:

@@ -13,6 +13,7 @@ const (
 	system = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock " +
 		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable proxy/localfile "
 	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
+		"proxy/pathtoken " +
 		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/simulated " +
 		"proxy/hashlru proxy/verdict proxy/renumber "
 	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +

@@ -13,6 +13,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/cachecontrol"
 	"weir/proxy/manifesturi"
+	"weir/proxy/pathtoken"
 )
 
 // An exchange is the response of an origin, with what it takes to map the URLs in it to paths at the edge.
@@ -202,5 +203,5 @@ func (x *exchange) publicURL(target string) string {
 	default:
 		target += "?" + token
 	}
-	return proxy.PublicURL(x.req, "").String() + target
+	return proxy.PublicURL(x.req, "").String() + pathtoken.Segment(v.PathToken) + target
 }

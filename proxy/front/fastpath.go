@@ -279,6 +279,7 @@ func (c *fastPathConn) serveOne(b []byte) (n int, err error) {
 	}
 	x := newExchange(c.addr, c.conn)
 	defer x.release()
+	x.takesPathTokens = c.f.takesPathTokens()
 	n = x.parse(b)
 	if n == 0 || x.path == readyPath { // a health check bypasses admission control
 		return 0, nil

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/pathtoken"
 )
 
 // A requestParseState tracks the position in an HTTP request up to which net/http has read.
@@ -46,7 +47,9 @@ type fastPathRequest struct {
 	head                    bool
 	isHTTP2                 bool
 	raw                     bool   // see proxy.FastRequest
-	target                  string // as received
+	takesPathTokens         bool   // see Config.TakesPathTokens
+	pathToken               string // see proxy.Viewer.PathToken
+	target                  string // as received, without pathToken
 	viewerPath, path, query string
 	host                    string
 	fields                  string // the header lines
@@ -72,6 +75,9 @@ func (r *fastPathRequest) parse(b []byte) (n int) {
 	if !r.header.parse(r.fields) || r.header.class == netHTTPRequest || r.header.namesTwoClients() {
 		return 0
 	}
+	if r.takesPathTokens {
+		r.removeRefererToken()
+	}
 	r.host = r.header.get(hostField)
 	if r.host == "" || !allInClass(r.host, inHost) {
 		return 0
@@ -87,6 +93,9 @@ func (r *fastPathRequest) parseRequestLine(line string) bool {
 		}
 	}
 	target, ok := strings.CutSuffix(target, " HTTP/1.1")
+	if r.takesPathTokens && allInClass(target, inTarget) {
+		r.pathToken, target = pathtoken.Cut(target)
+	}
 	return ok && r.parseTarget(target)
 }
 
@@ -99,7 +108,7 @@ func (r *fastPathRequest) parseTarget(target string) bool {
 	var escaped string
 	var err error
 	escaped, r.query, _ = strings.Cut(target, "?")
-	if r.viewerPath, r.path, err = cleanPath(escaped); err != nil {
+	if r.viewerPath, r.path, err = cleanPath(escaped); err != nil || r.hasStrayToken(r.path) {
 		return false
 	}
 	r.raw = (escaped != r.path || !allInClass(escaped, inPath)) &&

@@ -87,6 +87,9 @@ type Config struct {
 	// Listeners corrects the status of an Icecast origin. It may be nil.
 	Listeners icecast.ListenersFunc
 
+	// TakesPathTokens reports whether a path may begin with a token; see package pathtoken. It may be nil.
+	TakesPathTokens func() bool
+
 	// Resolver extends the rules for a stream to its other URLs. It may be nil.
 	Resolver proxy.Resolver
 	// PublicAddress is where the rule option https-only sends viewers: a base URL, only a host, or the zero value.

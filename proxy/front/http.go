@@ -83,6 +83,10 @@ func (e httpErrorLog) Write(b []byte) (int, error) {
 func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	x := newExchange(remoteAddr(r), http1Conn(r))
 	defer x.release()
+	x.takesPathTokens = f.takesPathTokens()
+	if x.takesPathTokens {
+		x.splitPathToken(r)
+	}
 	x.header.read(r.Header)
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
 		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle, keepAlive: keepAlivePolicy{f, records.conn}}
@@ -105,11 +109,14 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 		r = r.WithContext(x.deferred.Deferred(r.Context()))
 	}
 	answer := f.answerOf(r, x)
-	if answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil && f.serveTunnelLeg(w, r) {
+	// An unverified token must not get a request past a front proxy's rule for the plain path.
+	maySkipAdmission := x.pathToken == ""
+	isTunnel := answer.Action == httprule.Serve && r.Header[tunnelCookieHeader] != nil
+	if isTunnel && maySkipAdmission && f.serveTunnelLeg(w, r) {
 		return
 	}
 	f.limitBody(w, r)
-	if isHTTPHealthCheck(r) || answer.Action == httprule.CheckHealth {
+	if (isHTTPHealthCheck(r) && maySkipAdmission) || answer.Action == httprule.CheckHealth {
 		f.serveHTTPHealthCheck(w, r, x.conn)
 		return
 	}
@@ -160,6 +167,9 @@ func (f *Front) admitHTTP(
 			f.reportOffense(r)
 		}
 		return "", rules, &proxy.Refusal{Reason: proxy.BadRequest}
+	}
+	if x.hasStrayToken(path) {
+		return "", rules, errStrayToken
 	}
 	rules = httprule.Editor{Rules: f.rules.Load().AppendMatches(nil, path), Site: r.Header.Get("Origin")}
 	if answer.Action != httprule.Serve {
@@ -321,7 +331,7 @@ func (f *Front) newViewer(x *exchange, method string) *proxy.Viewer {
 	v := &proxy.Viewer{
 		Addr: x.remote, Protocol: "http", Method: method, Host: x.host, Path: x.viewerPath, Target: x.target,
 		Query: x.query, Authorization: h.get(authorizationField), Cookie: h.get(cookieField),
-		UserAgent: h.get(userAgentField),
+		UserAgent: h.get(userAgentField), PathToken: x.pathToken,
 	}
 	if f.cfg.Forwarded.contains(x.remote.Addr()) {
 		x.isFromProxy = true

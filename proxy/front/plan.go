@@ -43,7 +43,7 @@ func (x *exchange) plan(path, raw string) (n responseNeeds) {
 	if isGet && icecast.PageAt(path) != icecast.NoPage {
 		n |= needsIcecastPage
 	}
-	if v.Forwarded.Prefix != "" || hasTokenInURL(v) {
+	if v.Forwarded.Prefix != "" || v.PathToken != "" || hasTokenInURL(v) {
 		n |= needsPublicURLs
 	}
 	return n

@@ -11,7 +11,6 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
 )
 
 // Headers in which a reverse proxy reports the URL that the client requested.
@@ -157,7 +156,8 @@ type publicURLEditor struct{ viewer *proxy.Viewer }
 
 // editEncoded is edit for the header of a hit. Few have a field that it would change.
 func (e publicURLEditor) editEncoded(h proxy.EncodedHeader) proxy.EncodedHeader {
-	if !h.Has("Location") && !h.Has("Content-Location") && !h.Has("Set-Cookie") {
+	isSignedDocument := e.viewer.PathToken != "" && isDocument(string(h.Get("Content-Type")))
+	if !isSignedDocument && !h.Has("Location") && !h.Has("Content-Location") && !h.Has("Set-Cookie") {
 		return h
 	}
 	return h.Edit(func(fields http.Header) { e.edit(h.Status(), fields) })
@@ -165,16 +165,25 @@ func (e publicURLEditor) editEncoded(h proxy.EncodedHeader) proxy.EncodedHeader 
 
 // edit replaces the slices of values, because the cache may share them.
 func (e publicURLEditor) edit(code int, h http.Header) {
-	if to := h.Get("Location"); to != "" && code/100 == 3 {
-		if signed := e.withToken(to); signed != to {
-			h.Set("Location", signed)
-			cachecontrol.MarkPrivate(h)
-			h.Set("Cache-Control", "private, no-store")
-		}
+	if e.viewer.Forwarded.Prefix != "" {
+		e.addPrefix(h)
 	}
-	if e.viewer.Forwarded.Prefix == "" {
+	hasPathToken := e.viewer.PathToken != ""
+	if hasPathToken {
+		limitReferrer(h)
+	}
+	to := h.Get("Location")
+	if to == "" || code/100 != 3 {
 		return
 	}
+	if hasPathToken {
+		e.keepPathToken(h)
+	} else if signed := e.withToken(to); signed != to {
+		setSignedLocation(h, signed)
+	}
+}
+
+func (e publicURLEditor) addPrefix(h http.Header) {
 	for _, name := range []string{"Location", "Content-Location"} {
 		if to := h.Get(name); to != "" {
 			h.Set(name, e.withPrefix(to))

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/httprule"
 	"weir/proxy/optional"
 	"weir/proxy/outcome"
+	"weir/proxy/pathtoken"
 )
 
 // Change applies -rule from a validated flag set.
@@ -58,7 +59,7 @@ func (f *Front) answerOf(r *http.Request, x *exchange) httprule.Answer {
 		return httprule.Answer{}
 	}
 	viewerPath, path, err := cleanPath(r.URL.EscapedPath())
-	if err != nil { // admitHTTP refuses it
+	if err != nil || x.hasStrayToken(path) { // admitHTTP refuses it
 		return httprule.Answer{}
 	}
 	if isPeer, _ := f.isPeer(r.Header.Get(peerHeader), viewerPath); isPeer && r.Method == http.MethodGet {
@@ -67,7 +68,11 @@ func (f *Front) answerOf(r *http.Request, x *exchange) httprule.Answer {
 	q := f.ruleRequest(f.viewerOf(r, x, viewerPath), x.conn, cmp.Or(r.Header.Get("Referer"), r.Header.Get("Origin")))
 	q.Path, q.Escaped = path, proxy.OriginalPath(r.URL)
 	q.IsSecure = q.IsSecure || forward.IsIcecastSource(r) // these encoders follow no redirect
-	return set.Answer(&q)
+	answer := set.Answer(&q)
+	if answer.Action == httprule.CheckHealth && x.pathToken != "" {
+		return httprule.Answer{}
+	}
+	return answer
 }
 
 // answerOfHit is answerOf for the fast path, which takes no requests of peers or encoders.
@@ -124,6 +129,9 @@ func (f *Front) respond(w http.ResponseWriter, r *http.Request, v *proxy.Viewer,
 	case a.Location != "":
 		h.Set("Location", a.Location)
 	}
+	if v.PathToken != "" && a.Location != "" {
+		publicURLEditor{v}.keepPathToken(h)
+	}
 	if r.Header.Get("Origin") != "" {
 		h.Set("Access-Control-Allow-Origin", "*")
 	}
@@ -169,7 +177,7 @@ func (f *Front) httpsURL(r *http.Request, v *proxy.Viewer) (string, error) {
 			return "", err
 		}
 	}
-	return "https://" + host + prefix + r.URL.RequestURI(), nil
+	return "https://" + host + prefix + pathtoken.Segment(v.PathToken) + r.URL.RequestURI(), nil
 }
 
 // checkRedirectLoop returns a refusal if a request for the host of the HTTPS URL seems to have used TLS up to a proxy.

@@ -61,8 +61,9 @@ func localPlaylist(r *http.Request, page Page, text []byte) []byte {
 	if path.Base(link) != path.Base(mount) { // a file in the web root
 		return text
 	}
-	u := proxy.PublicURL(r, mount)
-	_, u.RawQuery, _ = strings.Cut(proxy.ViewerFrom(r.Context()).Target, "?")
+	v := proxy.ViewerFrom(r.Context())
+	u := proxy.SignedURL(r, mount, v.PathToken)
+	_, u.RawQuery, _ = strings.Cut(v.Target, "?")
 	link = u.String()
 	if page == XSPF {
 		link = html.EscapeString(link)

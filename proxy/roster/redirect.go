@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/pathtoken"
 )
 
 // HopParameter marks the URL of a redirect, so that the next edge does not redirect again. It grants no access. Its
@@ -43,6 +44,17 @@ func (r *Roster) currentProfile() *profile {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.profile
+}
+
+func (r *Roster) announcePathTokens() {
+	takes := r.cfg.TakesPathTokens != nil && r.cfg.TakesPathTokens()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if takes != r.profile.TakesPathTokens {
+		r.profile = new(*r.profile)
+		r.profile.TakesPathTokens = takes
+		r.wakeSubscribers()
+	}
 }
 
 // SetRoom announces how many more viewers this edge takes.
@@ -141,7 +153,7 @@ func (r *Roster) Choose(v *proxy.Viewer) string {
 }
 
 // Location returns the URL of the request of v at an edge, or "" if that cannot serve it. credential is a query
-// parameter to add, or "".
+// parameter to add, or "". It is left out if the token of v can stay in the path.
 func (r *Roster) Location(edge string, v *proxy.Viewer, credential string) string {
 	target, err := url.ParseRequestURI(v.Target)
 	r.mu.Lock()
@@ -155,9 +167,13 @@ func (r *Roster) Location(edge string, v *proxy.Viewer, credential string) strin
 	if v.Site != "" {
 		mark += "." + p.sign(v.Site, v)
 	}
+	segment := ""
+	if v.PathToken != "" && p.TakesPathTokens { // any other edge would refuse the path
+		segment, credential = pathtoken.Segment(v.PathToken), ""
+	}
 	query := []string{WithoutMark(target.RawQuery), credential, HopParameter + "=" + mark}
 	query = slices.DeleteFunc(query, func(s string) bool { return s == "" })
-	return p.URLs.forViewer(v) + target.EscapedPath() + "?" + strings.Join(query, "&")
+	return p.URLs.forViewer(v) + segment + target.EscapedPath() + "?" + strings.Join(query, "&")
 }
 
 // sign returns the site for a mark. A browser sends "Origin: null" after a redirect between two other origins

@@ -26,6 +26,9 @@ type Config struct {
 	Modes    []string
 	Settings func() Settings
 	Log      *zap.Logger
+
+	// TakesPathTokens reports whether viewers may be sent to this edge with a token in the path. It may be nil.
+	TakesPathTokens func() bool
 }
 
 // Admission is this edge's admission control. A Roster calls it without holding its own mutex.

@@ -63,6 +63,7 @@ type profile struct {
 	Settings Settings
 
 	AcceptsStreamTokens bool // see proxy.Viewer.HasStreamToken
+	TakesPathTokens     bool // see Config.TakesPathTokens
 }
 
 // A subscriber is an edge that this one sends updates to. Roster.mu guards it.
@@ -132,6 +133,7 @@ func (r *Roster) Run(ctx context.Context) error {
 	})
 	for {
 		r.compareSettings(r.cfg.Settings())
+		r.announcePathTokens()
 		r.expireOrphans(r.admission.SessionTimeout())
 		if !proxy.Sleep(ctx, time.Second) {
 			return r.cfg.Network.Close()

@@ -131,8 +131,9 @@ function updateStatistics() {
 function toggleStatistics() {
 	$('info').setAttribute('aria-expanded', !($('statistics').hidden = !$('statistics').hidden));
 	const urlOf = name => new URL(addQuery(name, queryWithout(/^(embed|latency|webrtc)$/i)), location).href;
+	const signed = { MP4: video.dataset.signedMp4, RTSP: video.dataset.signedRtsp };
 	fill($('links'), Object.entries(playback.files).map(([format, name]) => [el('dt', format),
-		el('dd', el('code', name), copyButton(urlOf(name), `Copy the ${format} URL`))]));
+		el('dd', el('code', name), copyButton(signed[format] ?? urlOf(name), `Copy the ${format} URL`))]));
 	updateStatistics();
 }
 

@@ -58,6 +58,8 @@ type Player struct {
 	WebRTC  bool   // the edge has WHEP
 	RTSP    string // what follows the host name in the stream's RTSP URL, or ""
 
+	SignedMP4, SignedRTSP string // the URLs to copy, if the page's own query would not sign them properly
+
 	Tracks Tracks        // of VOD, for the menus
 	Audio  Tracks        // all that the VOD file has, even if they are left out
 	Video  string        // the format of its video, such as "VP8 video", or ""
@@ -101,7 +103,7 @@ func (t Tracks) JSON() string {
 	return string(text)
 }
 
-// Render returns the page's HTML, and sets its headers in h. It is the same for all viewers.
+// Render returns the page's HTML, and sets its headers in h. That of VOD is the same for all viewers.
 func (p Player) Render(h http.Header) []byte {
 	template := vodPlaylistPage
 	if p.File == "" {

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"sync/atomic"
 
@@ -13,6 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/m3u"
 	"weir/proxy/optional"
+	"weir/proxy/roster"
 	"weir/proxy/source"
 )
 
@@ -136,7 +136,7 @@ func (l *listWriter) write(paths, skipped []string) {
 // fill makes the next batch, and returns the remaining paths.
 func (l *listWriter) fill(paths, skipped []string) (rest []string) {
 	v := proxy.ViewerFrom(l.r.Context())
-	query := tokenQuery(v)
+	token := urlToken(v)
 	l.batch = l.batch[:0]
 	for i, path := range paths {
 		if i == batchChannels || len(l.batch) >= batchBytes {
@@ -145,8 +145,8 @@ func (l *listWriter) fill(paths, skipped []string) (rest []string) {
 		if _, isSkipped := slices.BinarySearch(skipped, path); isSkipped || !l.router.isListed(v, path) {
 			continue
 		}
-		m, u := l.router.cfg.Feeds.Metadata(path), proxy.PublicURL(l.r, path+l.suffix)
-		m.Name, u.RawQuery = cmp.Or(m.Name, m.TVGID, path[1:]), query
+		m, u := l.router.cfg.Feeds.Metadata(path), proxy.SignedURL(l.r, path+l.suffix, token)
+		m.Name = cmp.Or(m.Name, m.TVGID, path[1:])
 		e := m3u.Entry{Metadata: m, Number: l.numbers[path], URL: u.String()}
 		if !isLiveOnly(v) {
 			e.Catchup = l.router.cfg.Feeds.TimeshiftWindow(path)
@@ -161,12 +161,22 @@ func isLiveOnly(v *proxy.Viewer) bool {
 	return ok && g.IsLiveOnly()
 }
 
-// tokenQuery returns the query that authenticates v in other URLs, or "". Players pass neither a password nor a cookie
+// urlToken returns the token that authenticates v in other URLs, or "". Players pass neither a password nor a cookie
 // from a list on to its entries.
-func tokenQuery(v *proxy.Viewer) string {
-	g, ok := v.Grant.(optional.TokenHolder)
-	if !ok || g.URLToken() == "" || v.Taken == nil || len(v.Taken.Parameters) == 0 {
+func urlToken(v *proxy.Viewer) string {
+	if g, ok := v.Grant.(optional.TokenHolder); ok {
+		return g.URLToken()
+	}
+	return ""
+}
+
+// linkToken returns the token that the URL of v has, if links have it in their path, or else "".
+func linkToken(v *proxy.Viewer) string {
+	if v.Taken == nil || !v.Taken.InPath {
 		return ""
 	}
-	return v.Taken.Parameters[0] + "=" + url.QueryEscape(g.URLToken())
+	if roster.WithoutMark(v.CredentialQuery()) != "" {
+		return urlToken(v)
+	}
+	return v.PathToken
 }

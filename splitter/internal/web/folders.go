@@ -56,9 +56,12 @@ func (s *Router) serveFolder(w http.ResponseWriter, r *http.Request) bool {
 		page.Serve(w, r, s.folderPage(list, query.Get("q"), number))
 		return true
 	}
-	token := v.CredentialQuery()
+	token, pathToken := v.CredentialQuery(), linkToken(v)
+	if pathToken != "" {
+		token = ""
+	}
 	urlOf := func(path string) *url.URL {
-		u := proxy.PublicURL(r, path)
+		u := proxy.SignedURL(r, path, pathToken)
 		u.RawQuery = token
 		return u
 	}

@@ -92,6 +92,7 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 		if s.RTSPPort != 0 {
 			p.RTSP = fmt.Sprintf(":%d%s", s.RTSPPort, (&url.URL{Path: at}).EscapedPath())
 		}
+		signLinks(&p, r, at)
 		if s.cfg.Index {
 			p.Back = page.RootOf(at)
 		}
@@ -102,6 +103,24 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 		return false
 	}
 	return true
+}
+
+// signLinks sets the URLs that the page offers to copy, if links have the token in their path. Otherwise the page
+// repeats its own query.
+func signLinks(p *page.Player, r *http.Request, at string) {
+	v := proxy.ViewerFrom(r.Context())
+	token := linkToken(v)
+	if token == "" {
+		return
+	}
+	u := proxy.SignedURL(r, at+"/live.mp4", token)
+	u.RawQuery = v.Route.Query
+	p.SignedMP4 = u.String()
+	if p.RTSP != "" {
+		query := v.Route.Query + "&" + v.Taken.Parameters[0] + "=" + url.QueryEscape(token)
+		host := strings.TrimSuffix(u.Host, ":"+u.Port())
+		p.SignedRTSP = "rtsp://" + host + p.RTSP + "?" + strings.TrimPrefix(query, "&")
+	}
 }
 
 // posterName is the name of the poster below a stream's path. It has no usual extension, so it hides no origin's file.

@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os/exec"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -25,6 +26,11 @@ import (
 
 // startRedirecting starts n edges with -cluster.redirect in front of an HTTP origin, which must get no query.
 func startRedirecting(t *testing.T, n int, flags ...string) []*harness.FleetEdge {
+	return startRedirectingEach(t, slices.Repeat([][]string{flags}, n)...)
+}
+
+// startRedirectingEach is startRedirecting with the flags of each edge.
+func startRedirectingEach(t *testing.T, edges ...[]string) []*harness.FleetEdge {
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.RawQuery != "" {
 			t.Errorf("the origin got %s", r.URL)
@@ -33,14 +39,14 @@ func startRedirecting(t *testing.T, n int, flags ...string) []*harness.FleetEdge
 	}))
 	t.Cleanup(origin.Close)
 	f := harness.StartFleet(t, 0)
-	for range n {
+	for _, flags := range edges {
 		host := proxytest.Host()
 		f.Add(host, append(flags, "-origin", origin.URL, "-cluster.redirect", "http://"+host+harness.HTTPPort,
 			"-admission.shed-cpu=0", "-admission.shed-memory=0", "-admission.session-timeout=1h")...)
 	}
 	f.WaitForMembers()
 	for _, e := range f.Edges {
-		proxytest.WaitFor(t, "the rosters have met", func() bool { return rosterOf(e).Peers == n-1 })
+		proxytest.WaitFor(t, "the rosters have met", func() bool { return rosterOf(e).Peers == len(edges)-1 })
 	}
 	return f.Edges
 }
@@ -139,6 +145,27 @@ func TestRedirectKeepsTokenAndCORS(t *testing.T) {
 	marked := fmt.Sprintf("%s?weir-hop=%d&token=%s", url, time.Now().Add(time.Hour).Unix(), link.Token)
 	if res := requestAs(t, 99, marked); res.StatusCode != http.StatusOK {
 		t.Errorf("after a redirect: %s", res.Status)
+	}
+}
+
+// Only an edge that takes tokens in paths gets a link of that form.
+func TestRedirectKeepsPathToken(t *testing.T) {
+	t.Parallel()
+	keys := proxytest.File(t, "keys", []byte("k1 "+strings.Repeat("ab", 16)))
+	wants := map[string]string{"path": "/token=TOKEN/tv/index.m3u8?", "query": "/tv/index.m3u8?token=TOKEN&"}
+	for transport, want := range wants {
+		edges := startRedirectingEach(t, []string{"-admission.keys", keys, "-admission.token-transport=path"},
+			[]string{"-admission.keys", keys, "-admission.token-transport=" + transport})
+		var link struct{ Token string }
+		proxytest.Must(t, json.Unmarshal(edges[0].Do("POST", "/tokens", `{"path":"/tv","for":"1h"}`), &link))
+		edges[0].Do("PATCH", "/node", `{"draining":true}`)
+		to := requestAs(t, 1, edges[0].HTTP+"/token="+link.Token+"/tv/index.m3u8?token=other").Header.Get("Location")
+		if !strings.HasPrefix(to, edges[1].HTTP+strings.Replace(want, "TOKEN", link.Token, 1)+"weir-hop=") {
+			t.Fatalf("to an edge with %s: %s", transport, to)
+		}
+		if res := requestAs(t, 1, to); res.StatusCode != http.StatusOK {
+			t.Errorf("at the edge with %s: %s", transport, res.Status)
+		}
 	}
 }
 

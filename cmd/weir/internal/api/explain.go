@@ -15,6 +15,7 @@ import (
 	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/pathtoken"
 	"weir/proxy/search"
 )
 
@@ -120,6 +121,10 @@ func (e *explainer) parse(text, method string) error {
 	switch u.Scheme {
 	case "", "http", "https":
 		e.Protocol = "http"
+		if token, rest := pathtoken.Cut(u.EscapedPath()); token != "" && e.cfg.Gate.TakesPathTokens() {
+			u.RawPath = rest
+			u.Path, _ = url.PathUnescape(rest) // it is part of a valid path
+		}
 		e.Path, err = proxy.CleanHTTPPath(u.EscapedPath())
 	case "rtsp", "rtsps", "rtmp", "rtmps":
 		e.Protocol, method = proxy.Schemes[u.Scheme].Protocol, http.MethodGet

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"weir/admission"
+	"weir/proxy"
+	"weir/proxy/pathtoken"
 	"weir/proxy/problem"
 	"weir/proxy/stream"
 )
@@ -71,6 +73,8 @@ func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	t.URLs = s.playbackURLs(r, stream.Key{Path: t.Path, Query: query}, nil)
 	if t.Publish {
 		t.URLs = publishURLs(t)
+	} else if s.cfg.Gate.TakesPathTokens() {
+		s.moveTokenToPaths(t)
 	}
 	return writeJSON(w, r, http.StatusCreated, t)
 }
@@ -91,6 +95,17 @@ func (s *Server) sign(c admission.Claim) (t IssuedToken, query string, err error
 		if _, isKnown := known[t.ID]; !isKnown {
 			t.Token = token
 			return t, url.QueryEscape(parameter) + "=" + token, nil
+		}
+	}
+}
+
+// moveTokenToPaths changes the HTTP URLs of t, whose query has only the token.
+func (s *Server) moveTokenToPaths(t IssuedToken) {
+	for key, text := range t.URLs {
+		if u, err := url.Parse(text); err == nil && proxy.Schemes[u.Scheme].HTTP {
+			u.RawQuery = ""
+			pathtoken.Insert(u, s.cfg.Public.base.EscapedPath(), t.Token)
+			t.URLs[key] = u.String()
 		}
 	}
 }

@@ -37,7 +37,8 @@ func (n *Node) addCluster(c *Config, env *proxy.Env) (err error) {
 	if c.cluster.KeyFile != "" {
 		n.roster = roster.New(roster.Config{
 			Name: n.Peers.Name(), Network: n.Peers.RosterNetwork(), Modes: c.modeChain(), Log: env.Log.Named("roster"),
-			Settings: func() roster.Settings { return n.reloader.sharedSettings.Load().digests() },
+			Settings:        func() roster.Settings { return n.reloader.sharedSettings.Load().digests() },
+			TakesPathTokens: func() bool { return n.admission.TakesPathTokens() }, // it is built later
 		})
 		n.Parts = append(n.Parts, admin.NamedPart{Name: "roster", Part: n.roster})
 		n.alerts.Add(n.roster.Alerts)

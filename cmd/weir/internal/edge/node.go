@@ -219,7 +219,8 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		Waits: func() bool { return n.discovery.isAwaitingFirst() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
 		Priority: n.admission, Resolver: n.chain.Resolver(), Recorder: n.outcomes,
-		Ready: func() error { return n.Admin.Ready() }, // the admin API is built later
+		TakesPathTokens: n.admission.TakesPathTokens,
+		Ready:           func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
 		cfg.Peer = n.Peers.VerifyPeerToken

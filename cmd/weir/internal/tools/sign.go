@@ -16,6 +16,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
 	"weir/proxy/httprule"
+	"weir/proxy/pathtoken"
 	"weir/proxy/textfile"
 )
 
@@ -31,6 +32,7 @@ type signOptions struct {
 	addr      string
 	url       string
 	prefix    string
+	isInPath  bool
 }
 
 // SignCommand runs weir sign, which creates a token for a signed URL. It works offline, from the edges' key file.
@@ -85,6 +87,8 @@ func parseSignOptions(in cli.CommandInvocation) (*signOptions, error) {
 		"user `name`. -max and -admission.per-user count all tokens with the same name together")
 	fs.StringVar(&s.url, "url", "", "`URL` to add the token to; without it, only the token is printed")
 	fs.StringVar(&s.prefix, "prefix", "", "`path` at the start of -url that a reverse proxy removes, such as /video")
+	fs.BoolVar(&s.isInPath, "in-path", false, "put the token at the start of the path of -url, as /token=TOKEN/, for "+
+		"edges with -admission.token-transport path")
 	err := cli.ParseCommand(fs, in, "[flags] -keys FILE -path PATH",
 		"Creates a token that grants access on edges with the same key file. Viewers pass it in the URL as ?token=.")
 	if err != nil {
@@ -105,6 +109,10 @@ func (s *signOptions) validate() (err error) {
 		return fmt.Errorf("-path is required: the path to grant, with everything below it%s", s.pathHint())
 	case s.validity < time.Second:
 		return fmt.Errorf("-for %v: must be at least 1s", s.validity)
+	case s.isInPath && s.url == "":
+		return errors.New("-in-path needs -url")
+	case s.isInPath && s.claim.Publish:
+		return errors.New("-in-path is for viewers: a publishing key goes into the query")
 	}
 	s.claim.Until = time.Now().Add(s.validity)
 	if s.addr != "" {
@@ -145,11 +153,20 @@ func (s *signOptions) signedURL(token string) (string, error) {
 	if err != nil {
 		return "", fmt.Errorf("-url: %w: edges reject it", err)
 	}
-	if prefix := strings.TrimSuffix(s.prefix, "/"); strings.HasPrefix(p, prefix+"/") {
-		p = p[len(prefix):]
+	prefix := strings.TrimSuffix(s.prefix, "/")
+	if !strings.HasPrefix(p, prefix+"/") {
+		prefix = ""
+	}
+	p = p[len(prefix):]
+	if s.isInPath && strings.HasPrefix(p, pathtoken.Prefix) {
+		return "", fmt.Errorf("-url already has a token: edges reject two (%w)", cli.ErrUsage)
 	}
 	isGranted := p == s.claim.Path || strings.HasPrefix(p, strings.TrimSuffix(s.claim.Path, "/")+"/")
-	isOutput := (u.Scheme == "" || proxy.Schemes[u.Scheme].HTTP) && httprule.StreamOf(p) == s.claim.Path
+	isHTTP := u.Scheme == "" || proxy.Schemes[u.Scheme].HTTP
+	if s.isInPath && !isHTTP {
+		return "", fmt.Errorf("-in-path is for HTTP: %s takes the token in the query (%w)", u.Scheme, cli.ErrUsage)
+	}
+	isOutput := isHTTP && httprule.StreamOf(p) == s.claim.Path
 	if !isGranted && !isOutput && p != "/playlist.m3u" { // any token opens the channel list
 		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
 			s.claim.Path, cli.ErrUsage)
@@ -158,6 +175,10 @@ func (s *signOptions) signedURL(token string) (string, error) {
 		if name, _, _ := strings.Cut(pair, "="); name == "token" || name == "jwt" {
 			return "", fmt.Errorf("-url already has a token: edges reject two (%w)", cli.ErrUsage)
 		}
+	}
+	if s.isInPath {
+		pathtoken.Insert(u, (&url.URL{Path: prefix}).EscapedPath(), token)
+		return u.String(), nil
 	}
 	if u.RawQuery != "" {
 		u.RawQuery += "&"

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/proxy/pathtoken"
 	"weir/proxy/proxytest"
 )
 
@@ -91,6 +92,14 @@ func TestSignCommandURL(t *testing.T) {
 	f("/", "/cam", "/cam?token=TOKEN")
 }
 
+func TestSignCommandInPath(t *testing.T) {
+	got, err := runSign(t, "-path", "/a b", "-in-path", "-prefix", "/tv", "-url", "https://edge/tv/a%20b/x.m3u8?q=1")
+	token, rest := pathtoken.Cut(strings.TrimPrefix(got, "https://edge/tv"))
+	if err != nil || rest != "/a%20b/x.m3u8?q=1" || tokenClaims(t, token)[3] != "/a b" {
+		t.Errorf("%s: %v", got, err)
+	}
+}
+
 func TestSignCommandErrors(t *testing.T) {
 	f := func(want string, usage bool, args ...string) {
 		t.Helper()
@@ -106,6 +115,10 @@ func TestSignCommandErrors(t *testing.T) {
 	f(`unknown key ID "k9"; the file has k1, k2`, false, "-path", "/a", "-key", "k9")
 	f(`path "/a/": write it as "/a"`, false, "-path", "/a/")
 	f("invalid path", false, "-path", "/a/../b")
+	f("-in-path needs -url", true, "-path", "/a", "-in-path")
+	f("-in-path is for HTTP", true, "-path", "/a", "-in-path", "-url", "rtsp://edge/a")
+	f("-in-path is for viewers", true, "-path", "/a", "-in-path", "-publish", "-url", "http://edge/a")
+	f("already has a token", true, "-path", "/", "-in-path", "-url", "http://edge/token=x/a")
 	f("must be at least 1s", true, "-path", "/a", "-for", "-2h")
 	f("neither an address nor a prefix", true, "-path", "/a", "-addr", "10.0.0")
 	f("viewer limit", false, "-path", "/a", "-max", "-1")

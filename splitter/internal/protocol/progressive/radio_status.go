@@ -92,7 +92,7 @@ func (s *server) serveM3U(w http.ResponseWriter, r *http.Request) bool {
 	if !s.Feeds.IsSource(v.Route.Stream) {
 		return false
 	}
-	u := proxy.PublicURL(r, v.Route.Stream)
+	u := proxy.SignedURL(r, v.Route.Stream, v.PathToken)
 	_, u.RawQuery, _ = strings.Cut(v.Target, "?")
 	writePrivate(w, "audio/x-mpegurl", []byte(u.String()+"\r\n"))
 	return true
