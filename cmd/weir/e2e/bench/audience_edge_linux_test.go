@@ -99,9 +99,15 @@ func (r audienceRow) startCache(f *httpFixture, name, binary string) *audienceEd
 	}
 	playlist := unsignedPlaylist
 	if r.isSigned {
-		playlist = func(viewer, channel int) string { return signForWeir(f.b, viewer, channel) }
+		transport, format := "query", "%[1]s?token=%[2]s"
+		if r.isInPath {
+			transport, format = "path", "/token=%[2]s%[1]s"
+		}
+		playlist = func(viewer, channel int) string {
+			return fmt.Sprintf(format, modelPlaylist(channel), signForWeir(f.b, viewer, channel))
+		}
 		flags = append(flags, "-admission.keys", f.write(name+".keys", audienceKeys),
-			"-admission.token-transport=query", "-log.access", f.dir+"/"+name+".log")
+			"-admission.token-transport="+transport, "-log.access", f.dir+"/"+name+".log")
 	}
 	e := r.startWeir(f.b, name, binary, flags...)
 	e.playlist = playlist
@@ -177,7 +183,7 @@ func signForWeir(b *testing.B, viewer, channel int) string {
 	if err != nil {
 		b.Error(err)
 	}
-	return modelPlaylist(channel) + "?token=" + token
+	return token
 }
 
 // signForNginx puts the signature in a path prefix, which relative URLs inherit.

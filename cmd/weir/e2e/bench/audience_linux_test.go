@@ -37,6 +37,7 @@ type audienceRow struct {
 	stream    modelStream
 	hasVia    bool   // the proxy adds a Via header
 	isSigned  bool   // with signed URLs and an access log
+	isInPath  bool   // with the token in the path
 	isRelayed bool   // by pass-through, beside HAProxy
 	splitter  string // the splitter's playlist to play, instead of the origin's
 }
@@ -61,6 +62,7 @@ func audienceRows() []audienceRow {
 		{name: "ll-proxy", transport: overProxy, viewers: 80, stream: lowLatency},
 		{name: "dvr-h2", viewers: 80, stream: dvr},
 		{name: "dvr-signed-h2", viewers: 20, stream: dvr, isSigned: true},
+		{name: "dvr-path-h2", viewers: 80, stream: dvr, isSigned: true, isInPath: true},
 		{name: "channels-proxy", transport: overProxy, viewers: 300, stream: channels},
 		{name: "vod-proxy", transport: overProxy, viewers: 400, stream: vod},
 		{name: "pass-proxy", transport: overProxy, viewers: 150, stream: tv, isRelayed: true},
