@@ -273,7 +273,7 @@ func (g *Gate) logRefusedPublisher(v *proxy.Viewer, err error) {
 func (g *Gate) logRefusal(v *proxy.Viewer, err error) error {
 	if err != nil {
 		g.log.Debug("refused", zap.Stringer("viewer", v.Addr), zap.String("protocol", v.Protocol),
-			zap.String("path", v.LoggedPath()), zap.Error(err))
+			zap.String("path", proxy.RedactPath(v.LoggedPath())), zap.Error(err))
 	}
 	return g.countRefusal(err)
 }
@@ -329,7 +329,7 @@ func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *pro
 	if g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
 	}
-	if r.o.Carry == "cookie" && isTVFile(v) && hasQueryToken(v) { // as it would be with the cookie
+	if r.o.Carry == "cookie" && isTVFile(v.Path) && hasQueryToken(v) { // as it would be with the cookie
 		v.Protected = true
 	}
 	if isAmbiguous {

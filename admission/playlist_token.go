@@ -25,7 +25,7 @@ import (
 
 // addToken adds the query parameter name=token to those URIs of a playlist or MPD that need it for v. Those of other
 // hosts never do, so that the token does not leak.
-func addToken(text []byte, isMPD bool, v *proxy.Viewer, name, token string) []byte {
+func addToken(text []byte, isMPD bool, v tokenAudience, name, token string) []byte {
 	escaped := url.QueryEscape(token)
 	return replaceURIs(text, isMPD, func(uri string, n tokenNeed) string {
 		if !n.isFor(v) {
@@ -68,7 +68,7 @@ func (m *middleware) playlistToken(v *proxy.Viewer, path string) string {
 	if !ok || g == nil || g.Token == "" {
 		return ""
 	}
-	if m.cookie != "" && fitsCookie(m.cookie, g.Token) && !needsTokenInURIs(v, g) {
+	if m.reliesOnCookie(v, g) && !mayBeTVPlaylist(path) {
 		return ""
 	}
 	if !strings.HasSuffix(strings.ToLower(path), ".m3u8") && !isMPD(path) {
@@ -96,7 +96,7 @@ func isMPD(path string) bool {
 var manifestBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 // serveWithToken requests the playlist whole from the next handler, and adds the token to its URIs. It has it
-// uncompressed, unless the token is in the path, since few playlists then need a change.
+// uncompressed, unless it may need no change.
 func (m *middleware) serveWithToken(rw http.ResponseWriter, r *http.Request, plan *responsePlan) {
 	acceptsGzip := manifest.AcceptsGzip(strings.Join(r.Header["Accept-Encoding"], ",")) && !m.hasNoTransformRule(r)
 	r = r.Clone(r.Context())
@@ -243,16 +243,17 @@ func rewrittenHeader(h proxy.EncodedHeader, size int) []byte {
 type tokenRewriter struct {
 	templates   *templateCache
 	token, path string
-	viewer      *proxy.Viewer
+	viewer      tokenAudience
 	isMPD       bool
 }
 
 func (m *middleware) newTokenRewriter(v *proxy.Viewer, path, token string) tokenRewriter {
-	return tokenRewriter{templates: m.templates, token: token, path: path, viewer: v, isMPD: isMPD(path)}
+	viewer := tokenAudience{v, m.reliesOnCookie(v, v.Grant.(*credentials.Grant))}
+	return tokenRewriter{templates: m.templates, token: token, path: path, viewer: viewer, isMPD: isMPD(path)}
 }
 
-// mayKeep reports whether relative URIs inherit the token, so that a manifest may need no change.
-func (t tokenRewriter) mayKeep() bool { return t.viewer.PathToken != "" }
+// mayKeep reports whether the path or a cookie carries the token to most URIs, so that a manifest may need no change.
+func (t tokenRewriter) mayKeep() bool { return t.viewer.PathToken != "" || t.viewer.hasCookie }
 
 // canKeep reports whether a whole manifest with the given content coding needs no change.
 func (t tokenRewriter) canKeep(body [][]byte, coding string) bool {

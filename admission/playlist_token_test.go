@@ -15,8 +15,10 @@ import (
 	"weir/proxy"
 )
 
+var anyViewer = tokenAudience{Viewer: &proxy.Viewer{}}
+
 func addTokenToHLS(text []byte, name, token string) []byte {
-	return addToken(text, false, &proxy.Viewer{}, name, token)
+	return addToken(text, false, anyViewer, name, token)
 }
 
 func TestAddTokenToHLS(t *testing.T) {
@@ -63,7 +65,7 @@ func TestAddTokenToHLS(t *testing.T) {
 func TestAddTokenToMPD(t *testing.T) {
 	f := func(in, want string) {
 		t.Helper()
-		if got := string(addToken([]byte(in), true, &proxy.Viewer{}, "token", "x.y")); got != want {
+		if got := string(addToken([]byte(in), true, anyViewer, "token", "x.y")); got != want {
 			t.Errorf("carryMPD(%q) = %q, want %q", in, got, want)
 		}
 	}
@@ -79,7 +81,7 @@ func TestAddTokenToMPD(t *testing.T) {
 		`<BaseURL>https://cdn.example/</BaseURL><S media="s1.m4s"/>`,
 		`<!DOCTYPE MPD [<!ENTITY a "https://cdn.example">]><S media="&a;/s1.m4s"/>`,
 	} {
-		if got := string(addToken([]byte(same), true, &proxy.Viewer{}, "token", "x.y")); strings.Contains(got, "x.y") {
+		if got := string(addToken([]byte(same), true, anyViewer, "token", "x.y")); strings.Contains(got, "x.y") {
 			t.Errorf("%q became %q", same, got)
 		}
 	}

@@ -14,6 +14,13 @@ import (
 type tokenNeed struct {
 	scheme, host string // of an absolute URL, as written; the scheme may be empty
 	climb        int    // how many folders a relative URI goes up, or toRoot
+	isForTV      bool   // see isTVFile
+}
+
+// A tokenAudience is a viewer for which URIs get a token.
+type tokenAudience struct {
+	*proxy.Viewer
+	hasCookie bool // it carries the token to all but the files for televisions
 }
 
 // toRoot is the climb of a URI that begins with a slash.
@@ -28,7 +35,7 @@ func needOf(uri string) (n tokenNeed, ok bool) {
 		return n, false
 	}
 	if !manifesturi.MayNameHost(uri) {
-		return tokenNeed{climb: climbOf(uri)}, true
+		return tokenNeed{climb: climbOf(uri), isForTV: isTVFile(uri)}, true
 	}
 	scheme, rest, _ := strings.Cut(uri, "//")
 	host, path, hasPath := strings.Cut(rest, "/")
@@ -71,13 +78,16 @@ func (n tokenNeed) below(base tokenNeed) tokenNeed {
 	case base.host != "":
 		return base
 	}
-	return tokenNeed{climb: int(min(int64(n.climb)+int64(base.climb), toRoot))}
+	n.climb = int(min(int64(n.climb)+int64(base.climb), toRoot))
+	return n
 }
 
 // isFor reports whether a player that has requested the manifest as v would request the URI at this edge, and without
 // its token.
-func (n tokenNeed) isFor(v *proxy.Viewer) bool {
+func (n tokenNeed) isFor(v tokenAudience) bool {
 	switch {
+	case v.hasCookie:
+		return n.isForTV
 	case n.host != "":
 		return v.IsOwnOrigin(n.scheme, n.host)
 	case v.PathToken == "": // players drop the query when they resolve a URI
@@ -144,12 +154,12 @@ func baseOfMPD(mpd []byte) (base tokenNeed, ok bool) {
 // maxNeeds bounds the result of needsOf.
 const maxNeeds = 8
 
-// needsOf returns the distinct needs of a manifest's URIs that a token in the path may not meet. If there are too many,
-// one that it never meets stands in for the rest.
+// needsOf returns the distinct needs of a manifest's URIs that a token in the path or a cookie may not meet. If there
+// are too many, one that a token in the path never meets stands in for the rest.
 func needsOf(text []byte, isMPD bool) (all []tokenNeed) {
 	replaceURIs(text, isMPD, func(uri string, n tokenNeed) string {
 		if len(all) >= maxNeeds {
-			n = tokenNeed{climb: toRoot}
+			n = tokenNeed{climb: toRoot, isForTV: n.isForTV}
 		}
 		if n != (tokenNeed{}) && !slices.Contains(all, n) {
 			all = append(all, n.clone())
@@ -161,5 +171,6 @@ func needsOf(text []byte, isMPD bool) (all []tokenNeed) {
 
 // clone returns n without references to its manifest.
 func (n tokenNeed) clone() tokenNeed {
-	return tokenNeed{strings.Clone(n.scheme), strings.Clone(n.host), n.climb}
+	n.scheme, n.host = strings.Clone(n.scheme), strings.Clone(n.host)
+	return n
 }

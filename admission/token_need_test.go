@@ -9,8 +9,9 @@ import (
 )
 
 // hasToken reports whether a manifest gets the token of v, both at its first request and from its template.
-func hasToken(t *testing.T, c *templateCache, v *proxy.Viewer, text string) bool {
+func hasToken(t *testing.T, c *templateCache, viewer *proxy.Viewer, text string) bool {
 	t.Helper()
+	v := tokenAudience{Viewer: viewer}
 	isMPD := strings.HasPrefix(text, "<")
 	got := string(addToken([]byte(text), isMPD, v, "token", "SECRET"))
 	for range 2 {

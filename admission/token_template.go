@@ -10,7 +10,6 @@ import (
 	"strconv"
 	"sync"
 
-	"weir/proxy"
 	"weir/proxy/manifest"
 
 	"github.com/cespare/xxhash/v2"
@@ -64,7 +63,7 @@ func newTokenTemplate(source []byte, name string, isMPD bool) *tokenTemplate {
 }
 
 // appendTo appends the manifest for v, with a token that is escaped for a query.
-func (t *tokenTemplate) appendTo(b []byte, v *proxy.Viewer, token string) []byte {
+func (t *tokenTemplate) appendTo(b []byte, v tokenAudience, token string) []byte {
 	b = slices.Grow(b, len(t.text)+len(t.places)*len(token))
 	var copied uint32
 	last, isNeeded := uint32(math.MaxUint32), false
@@ -86,7 +85,7 @@ func (t *tokenTemplate) size() int {
 	if t == nil {
 		return 0
 	}
-	const placeSize, needSize = 12, 48 + maxHost
+	const placeSize, needSize = 12, 56 + maxHost
 	return len(t.source) + len(t.text) + placeSize*len(t.places) + needSize*len(t.needs)
 }
 
@@ -130,7 +129,7 @@ func (c *templateCache) needsOf(body [][]byte, coding string, isMPD bool) []toke
 }
 
 // appendWithToken appends a manifest to b, with the token in its URIs. It does not retain source.
-func (c *templateCache) appendWithToken(b, source []byte, isMPD bool, v *proxy.Viewer, token string) []byte {
+func (c *templateCache) appendWithToken(b, source []byte, isMPD bool, v tokenAudience, token string) []byte {
 	hash := maphash.Bytes(c.seed, source)
 	c.mu.Lock()
 	t, isRepeated := c.byHash.Get(hash)

@@ -17,7 +17,7 @@ func FuzzTokenTemplate(f *testing.F) {
 	f.Add([]byte("#EXTM3U\r\n#EXT-X-MAP:URI=\"i.mp4?a=1\"\nhttp://a/b.ts\nc.ts#d\ne.ts?token=f\ng.ts"), "a+b/&<")
 	f.Add([]byte(`<MPD><BaseURL> a.mp4 </BaseURL><Period><S media='1?a&amp;b' index="//a/b"/>`), "x.y")
 	f.Add([]byte{}, "x.y")
-	c, v := newTemplateCache("token"), &proxy.Viewer{Host: "a"}
+	c, v := newTemplateCache("token"), tokenAudience{Viewer: &proxy.Viewer{Host: "a"}}
 	normalize := func(uri string, _ manifesturi.Base) string { return uri + "!" }
 	f.Fuzz(func(t *testing.T, text []byte, token string) {
 		for _, isMPD := range []bool{false, false, true, true} { // the second request makes the template

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"path"
 	"strings"
 
 	"weir/admission/credentials"
@@ -11,32 +10,33 @@ import (
 // needsTokenInURIs reports whether a cookie may not carry the token of g from the manifest that v requests to the files
 // that it lists. A cookie for /hls/cam is not sent for /hls/cam-1.ts, and a forward auth service does not read it.
 func needsTokenInURIs(v *proxy.Viewer, g *credentials.Grant) bool {
-	return v.FlatStream != "" || g.IsForManifest() || g.IsPerRequest() || isTVPlaylist(v)
+	return v.FlatStream != "" || g.IsForManifest() || g.IsPerRequest()
 }
 
-// Weir's ts.m3u8 is for televisions and set-top boxes, many of which keep no cookies. Its playlists therefore carry
-// their token on, even if other playlists rely on the cookie.
-
-const (
-	tvIndexName   = "ts.m3u8"
-	ownFilePrefix = "weir_" // of the files that the splitter's playlists list, also at an upper tier
-)
-
-// isTVPlaylist reports whether v requests ts.m3u8 or one of its playlists. The stream may not have been opened yet.
-func isTVPlaylist(v *proxy.Viewer) bool {
-	name := path.Base(v.Path)
-	return name == tvIndexName || (strings.HasSuffix(name, "."+tvIndexName) && isOwnFile(v))
+// reliesOnCookie reports whether the cookie carries the token of g from the manifest that v requests to its files.
+func (m *middleware) reliesOnCookie(v *proxy.Viewer, g *credentials.Grant) bool {
+	return m.cookie != "" && fitsCookie(m.cookie, g.Token) && !needsTokenInURIs(v, g)
 }
 
-// isTVFile is like isTVPlaylist, and includes the segments.
-func isTVFile(v *proxy.Viewer) bool {
-	isSegment := strings.HasSuffix(v.Path, ".ts") || strings.HasSuffix(v.Path, ".vtt")
-	return v.Protocol == "http" && ((isSegment && isOwnFile(v)) || isTVPlaylist(v))
+// Weir's ts.m3u8 is for televisions and set-top boxes, many of which keep no cookies. The files that it lists therefore
+// get the token beside the cookie. They are known by their names, since an upper tier may have made them, and an
+// origin's playlist may be called ts.m3u8 too.
+
+// mayBeTVPlaylist reports whether a path may be that of ts.m3u8, of rewind.ts.m3u8, or of one of their playlists.
+func mayBeTVPlaylist(path string) bool {
+	return strings.HasSuffix(path, "/ts.m3u8") || strings.HasSuffix(path, ".ts.m3u8")
 }
 
-func isOwnFile(v *proxy.Viewer) bool {
-	isPackaged := v.Route.Kind == proxy.RouteSegmented || v.Route.Kind == proxy.RouteVOD
-	return isPackaged && (v.Route.Exists || strings.HasPrefix(path.Base(v.Path), ownFilePrefix))
+// isTVFile reports whether a path or URI names a playlist or segment that Weir's ts.m3u8 may list. A segment's name has
+// those of two files and a counter, between dots.
+func isTVFile(uri string) bool {
+	name, _, _ := strings.Cut(uri, "?")
+	name = name[strings.LastIndexByte(name, '/')+1:]
+	if !strings.HasPrefix(name, "weir_") && !strings.HasPrefix(name, "film_") {
+		return false
+	}
+	isSegment := strings.HasSuffix(name, ".ts") && strings.Count(name, ".") == 3
+	return isSegment || strings.HasSuffix(name, ".vtt") || mayBeTVPlaylist(name)
 }
 
 // hasQueryToken reports whether the token that has authorized v came in its query.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/optional"
 	"weir/proxy/pathtoken"
 )
 
@@ -43,7 +44,9 @@ func SignedURL(r *http.Request, path, token string) *url.URL {
 	if token == "" || v.Taken == nil || len(v.Taken.Parameters) == 0 {
 		return u
 	}
-	if v.Taken.InPath {
+	grant, ok := v.Grant.(optional.RequestGrant)
+	isForService := ok && grant.IsPerRequest() // a forward auth service gets only the query
+	if v.Taken.InPath && !isForService {
 		pathtoken.Insert(u, v.Forwarded.Prefix, token)
 	} else {
 		u.RawQuery = v.Taken.Parameters[0] + "=" + url.QueryEscape(token)

@@ -9,8 +9,8 @@ const params = new URLSearchParams(location.search);
 
 // queryWithout returns the page's query, unchanged but for the parameters that match names. Every link and request
 // repeats it, because it may hold a token or select a channel.
-const queryWithout = names =>
-	location.search.slice(1).split('&').filter(p => p && !names.test(p.split('=')[0])).join('&');
+const queryWithout = (names, page = location) =>
+	page.search.slice(1).split('&').filter(p => p && !names.test(p.split('=')[0])).join('&');
 const addQuery = (url, query) => query ? url + (url.includes('?') ? '&' : '?') + query : url;
 // queryOf encodes those pairs of a name and a value whose value is set.
 const queryOf = pairs => String(new URLSearchParams(pairs.filter(([, value]) => value)));

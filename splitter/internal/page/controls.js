@@ -130,10 +130,11 @@ function updateStatistics() {
 
 function toggleStatistics() {
 	$('info').setAttribute('aria-expanded', !($('statistics').hidden = !$('statistics').hidden));
-	const urlOf = name => new URL(addQuery(name, queryWithout(/^(embed|latency|webrtc)$/i)), location).href;
-	const signed = { MP4: video.dataset.signedMp4, RTSP: video.dataset.signedRtsp };
+	const page = new URL(video.dataset.link ?? location), query = queryWithout(/^(embed|latency|webrtc)$/i, page);
+	const tokenFor = name => name.startsWith('rtsp:') && video.dataset.rtspToken;
+	const urlOf = name => new URL(addQuery(addQuery(name, query), tokenFor(name)), page).href;
 	fill($('links'), Object.entries(playback.files).map(([format, name]) => [el('dt', format),
-		el('dd', el('code', name), copyButton(signed[format] ?? urlOf(name), `Copy the ${format} URL`))]));
+		el('dd', el('code', name), copyButton(urlOf(name), `Copy the ${format} URL`))]));
 	updateStatistics();
 }
 

@@ -58,7 +58,8 @@ type Player struct {
 	WebRTC  bool   // the edge has WHEP
 	RTSP    string // what follows the host name in the stream's RTSP URL, or ""
 
-	SignedMP4, SignedRTSP string // the URLs to copy, if the page's own query would not sign them properly
+	Link      string // the page's URL with the token in its path, if links have that form
+	RTSPToken string // with Link: that token as a query
 
 	Tracks Tracks        // of VOD, for the menus
 	Audio  Tracks        // all that the VOD file has, even if they are left out

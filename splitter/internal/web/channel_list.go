@@ -172,7 +172,8 @@ func urlToken(v *proxy.Viewer) string {
 
 // linkToken returns the token that the URL of v has, if links have it in their path, or else "".
 func linkToken(v *proxy.Viewer) string {
-	if v.Taken == nil || !v.Taken.InPath {
+	grant, ok := v.Grant.(optional.RequestGrant)
+	if v.Taken == nil || !v.Taken.InPath || (ok && grant.IsPerRequest()) {
 		return ""
 	}
 	if roster.WithoutMark(v.CredentialQuery()) != "" {

@@ -105,21 +105,13 @@ func (s *Router) servePlayer(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// signLinks sets the URLs that the page offers to copy, if links have the token in their path. Otherwise the page
-// repeats its own query.
+// signLinks sets the base of the URLs that the page offers to copy, if links have the token in their path.
 func signLinks(p *page.Player, r *http.Request, at string) {
 	v := proxy.ViewerFrom(r.Context())
-	token := linkToken(v)
-	if token == "" {
-		return
-	}
-	u := proxy.SignedURL(r, at+"/live.mp4", token)
-	u.RawQuery = v.Route.Query
-	p.SignedMP4 = u.String()
-	if p.RTSP != "" {
-		query := v.Route.Query + "&" + v.Taken.Parameters[0] + "=" + url.QueryEscape(token)
-		host := strings.TrimSuffix(u.Host, ":"+u.Port())
-		p.SignedRTSP = "rtsp://" + host + p.RTSP + "?" + strings.TrimPrefix(query, "&")
+	if token := linkToken(v); token != "" {
+		u := proxy.SignedURL(r, at+"/", token)
+		u.RawQuery = v.Query
+		p.Link, p.RTSPToken = u.String(), v.Taken.Parameters[0]+"="+url.QueryEscape(token)
 	}
 }
 

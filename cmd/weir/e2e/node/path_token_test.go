@@ -64,7 +64,7 @@ func (s *linkSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "max-age=600")
 	w.Header().Set("Etag", `"1"`)
 	switch r.URL.Path {
-	case "/vod/long.m3u8":
+	case "/vod/long.m3u8", "/vod/static/ts.m3u8":
 		io.WriteString(w, longPlaylist)
 	case "/vod/mixed.m3u8":
 		io.WriteString(w, playlistOf("1.ts", "/vod/2.ts", "../../vod/3.ts", "http://cdn.example/4.ts",
@@ -79,7 +79,7 @@ func (s *linkSite) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "no-store")
 		w.Header().Set("Location", r.URL.Query().Get("to"))
 		w.WriteHeader(http.StatusFound)
-	case "/vod/cam/", "/vod/cam/ts.m3u8", "/vod/cam/plain.m3u8":
+	case "/vod/cam/", "/vod/cam/ts.m3u8", "/vod/cam/rewind.ts.m3u8", "/vod/cam/plain.m3u8":
 		http.NotFound(w, r)
 	default:
 		io.WriteString(w, "file "+r.URL.Path)
@@ -348,10 +348,9 @@ func TestWeirMakesPathLinks(t *testing.T) {
 		_, list := c.get(target, "X-Forwarded-Prefix", "/tv")
 		wantSuffix(strings.TrimSpace(list), "\n"+s.http+"/tv/token=TOKEN/vod/cam.ts")
 	}
-	for _, target := range []string{"/token=TOKEN/vod/cam/", "/vod/cam/?token=TOKEN"} {
+	for _, target := range []string{"/token=TOKEN/vod/cam/?webrtc=off", "/vod/cam/?token=TOKEN&webrtc=off"} {
 		_, page := c.get(target, "Accept", "text/html")
-		hasMP4 := strings.Contains(page, s.http+`/token=TOKEN/vod/cam/live.mp4"`)
-		if hasRTSP := strings.Contains(page, `/cam?token=TOKEN"`); !hasMP4 || !hasRTSP {
+		if !strings.Contains(page, s.http+`/token=TOKEN/vod/cam/?webrtc=off" data-rtsp-token="token=TOKEN"`) {
 			t.Errorf("%s offers no signed links", target)
 		}
 	}
@@ -369,32 +368,50 @@ func TestTVLinksNeedNoCookie(t *testing.T) {
 	camera := edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath
 	dir := t.TempDir()
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "film.mp4")
-	s := startLinkSite(t, "-admission.token-transport", "cookie", "-source", "/vod/cam="+camera,
-		"-vod", "/vod/films=file://"+dir)
+	streams := []string{"-source", "/vod/cam=" + camera, "-vod", "/vod/films=file://" + dir}
+	s := startLinkSite(t, append(streams, "-admission.token-transport", "cookie", "-timeshift", "/vod/cam=1m",
+		"-timeshift.dir", t.TempDir())...)
+	upper := harness.StartNode(t, append(streams, "-http", "127.0.0.1:0")...)
+	lower := harness.StartCacheEdge(t, "http://"+upper.Front.HTTPAddr().String(),
+		"-admission.keys", proxytest.File(t, "keys", []byte(linkKeys)))
 	c := linkClient{s, s.http, &http.Transport{DisableKeepAlives: true}}
-	for _, target := range []string{"/vod/cam/ts.m3u8", "/vod/films/film.mp4/ts.m3u8"} {
-		at, _ := url.Parse(target + "?token=TOKEN")
-		for range 3 { // the index, a playlist, a segment
-			res, body := c.get(at.RequestURI())
-			isPlaylist := strings.HasSuffix(at.Path, ".m3u8")
-			hasCookie := res.Header["Set-Cookie"] != nil
-			isPrivate := strings.Contains(res.Header.Get("Cache-Control"), "private")
-			if res.StatusCode != http.StatusOK || !isPrivate || hasCookie != isPlaylist {
-				t.Fatalf("%s: %s with %v", at, res.Status, res.Header)
-			}
-			for line := range strings.Lines(body) {
-				if isPlaylist && len(line) > 1 && line[0] != '#' {
-					at, _ = at.Parse(strings.TrimSpace(line))
-				}
-			}
+	for _, c := range []linkClient{c, {s, lower, c.transport}} {
+		for _, index := range []string{"/vod/cam/ts.m3u8", "/vod/films/film.mp4/ts.m3u8"} {
+			c.followWithoutCookies(index)
 		}
 	}
+	proxytest.WaitFor(t, "a recording", func() bool {
+		res, _ := c.get("/vod/cam/rewind.ts.m3u8?token=TOKEN")
+		return res.StatusCode == http.StatusOK
+	})
+	c.followWithoutCookies("/vod/cam/rewind.ts.m3u8")
 	for _, target := range []string{"/vod/cam/plain.m3u8", "/vod/films/film.mp4/index.m3u8", "/vod/mixed.m3u8"} {
 		if _, body := c.get(target + "?token=TOKEN"); strings.Contains(body, "TOKEN") {
 			t.Errorf("%s has the token", target)
 		}
 	}
+	if res, body := c.get("/vod/static/ts.m3u8?token=TOKEN"); body != longPlaylist || res.Header.Get("Etag") == "" {
+		t.Errorf("an origin's ts.m3u8 has %v and %.200s", res.Header, body)
+	}
 	if res, _ := c.get("/token=TOKEN/vod/1.ts"); res.StatusCode != http.StatusUnauthorized {
 		t.Errorf("a token in the path: %s", res.Status)
+	}
+}
+
+// followWithoutCookies requests an index, a playlist and a segment, which must all be private.
+func (c linkClient) followWithoutCookies(index string) {
+	at, _ := url.Parse(index + "?token=TOKEN")
+	for range 3 {
+		res, body := c.get(at.RequestURI())
+		isPlaylist, hasCookie := strings.HasSuffix(at.Path, ".m3u8"), res.Header["Set-Cookie"] != nil
+		isPrivate := strings.Contains(res.Header.Get("Cache-Control"), "private")
+		if res.StatusCode != http.StatusOK || !isPrivate || hasCookie != isPlaylist {
+			c.t.Fatalf("%s%s: %s with %v", c.base, at, res.Status, res.Header)
+		}
+		for line := range strings.Lines(body) {
+			if isPlaylist && len(line) > 1 && line[0] != '#' {
+				at, _ = at.Parse(strings.TrimSpace(line))
+			}
+		}
 	}
 }

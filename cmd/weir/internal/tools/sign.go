@@ -166,7 +166,8 @@ func (s *signOptions) signedURL(token string) (string, error) {
 	if s.isInPath && !isHTTP {
 		return "", fmt.Errorf("-in-path is for HTTP: %s takes the token in the query (%w)", u.Scheme, cli.ErrUsage)
 	}
-	isOutput := isHTTP && httprule.StreamOf(p) == s.claim.Path
+	isFlatMPD := p == s.claim.Path+".mpd"
+	isOutput := isHTTP && (httprule.StreamOf(p) == s.claim.Path || isFlatMPD)
 	if !isGranted && !isOutput && p != "/playlist.m3u" { // any token opens the channel list
 		return "", fmt.Errorf("-url: %s is not below -path %s: the token would not grant it (%w)", p,
 			s.claim.Path, cli.ErrUsage)

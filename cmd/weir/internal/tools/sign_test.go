@@ -87,6 +87,7 @@ func TestSignCommandURL(t *testing.T) {
 	f("/my movie", "http://edge/my%20movie/x", "http://edge/my%20movie/x?token=TOKEN")
 	f("/cam", "rtsp://edge:8554/cam", "rtsp://edge:8554/cam?token=TOKEN")
 	f("/cam", "http://edge/cam.m3u8", "http://edge/cam.m3u8?token=TOKEN")
+	f("/dash/cam", "http://edge/dash/cam.mpd", "http://edge/dash/cam.mpd?token=TOKEN")
 	f("/cam", "http://edge/cam.flv", "http://edge/cam.flv?token=TOKEN")
 	f("/tv", "http://edge/playlist.m3u", "http://edge/playlist.m3u?token=TOKEN")
 	f("/", "/cam", "/cam?token=TOKEN")
