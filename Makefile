@@ -237,9 +237,9 @@ bench-uplink: ## measure an edge behind an emulated narrow or distant link, thre
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkUplink$$/^($(or $(ROWS),.*))$$' -benchtime 1x -count 3 -timeout 30m ./cmd/weir/e2e/bench
 
 .PHONY: bench-live
-bench-live: programs ## compare CPU, memory and delay of live streams with nginx-rtmp, in ten minutes; ROWS='hls|srt', OLD=commit
+bench-live: programs ## compare CPU, memory and delay of live streams with nginx-rtmp, in ten minutes; ROWS='hls|srt', OLD=commit, MEDIAMTX=/path
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkLive$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 30m ./cmd/weir/e2e/bench \
-		-args $(if $(OLD),-old $(OLD))
+		-args $(if $(OLD),-old $(OLD)) $(if $(MEDIAMTX),-mediamtx $(abspath $(MEDIAMTX)))
 
 .PHONY: bench-fleet
 bench-fleet: ## measure stalls when one of three edges behind HAProxy fails; needs root, and four minutes; EVENTS=origins,kill,freeze,unplug, RUNS=3, WEIR=/path[,/path,/path]

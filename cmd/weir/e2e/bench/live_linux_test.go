@@ -25,9 +25,9 @@ var liveProfiles = flag.String("profiles", "", "the directory for BenchmarkLive'
 const (
 	liveFPS      = 25
 	liveGOP      = 2 * time.Second
-	liveDuration = 2 * liveGOP       // of one measurement
-	liveClipTime = 20 * liveGOP      // longer than any round
-	liveRate     = (2e6 + 128e3) / 8 // bytes per second of one stream
+	liveDuration = 2 * liveGOP  // of one measurement
+	liveClipTime = 20 * liveGOP // longer than any round
+	liveAudio    = 128          // kbit/s
 )
 
 // A liveRow is one workload of BenchmarkLive.
@@ -59,8 +59,8 @@ var liveBars = map[string]float64{pullsRow: 1.0, forwardsRow: 1.6}
 
 // BenchmarkLive measures published streams of 2 Mbit/s in steady state: the server's CPU seconds per GB of media, its
 // memory, and the delay from a frame's last byte in to its last byte out. It alternates with nginx-rtmp where that has
-// the protocol, and with another build if -old is given. Each round has a new server process, and counts only if all
-// clients got all frames.
+// the protocol, and with another build if -old is given. With -mediamtx, further rows compare with that. Each round has
+// a new server process, and counts only if all clients got all frames.
 func BenchmarkLive(b *testing.B) {
 	clip := liveClip(b)
 	servers := map[string]liveStarter{"nginx": startLiveNginx, "weir": liveWeir(newBinary(b))}
@@ -75,6 +75,14 @@ func BenchmarkLive(b *testing.B) {
 			names = slices.DeleteFunc(names, func(name string) bool { return name == "nginx" })
 		}
 		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, clip) })
+	}
+	if *mediaMTXBinary != "" {
+		servers["mediamtx"] = startMediaMTX
+		for _, row := range mediaMTXRows {
+			b.Run(row.name, func(b *testing.B) {
+				row.compare(b, []string{"mediamtx", "weir"}, servers, row.clip(b))
+			})
+		}
 	}
 	b.Run("first-frame", func(b *testing.B) { measureFirstFrame(b, clip) })
 	b.Run(originDeathRow, measureOriginDeath)
@@ -110,6 +118,11 @@ func (r liveRow) compare(b *testing.B, names []string, servers map[string]liveSt
 		}
 		b.Logf("%s: %.2f s/GB", name, all[name+"-s/GB"])
 	}
+	if slices.Contains(names, "mediamtx") && !b.Failed() {
+		for unit, label := range map[string]string{"s/GB": "CPU", "MB": "memory"} {
+			b.ReportMetric(harness.Median(all["weir-"+unit])/harness.Median(all["mediamtx-"+unit]), label+"/mediamtx")
+		}
+	}
 	if bar, ok := liveBars[r.name]; ok && !b.Failed() {
 		ratio := harness.Median(all["weir-s/GB"]) / harness.Median(all["nginx-s/GB"])
 		b.ReportMetric(ratio, "weir/nginx")
@@ -119,18 +132,22 @@ func (r liveRow) compare(b *testing.B, names []string, servers map[string]liveSt
 	}
 }
 
-// liveClip returns the path of an FLV file with H.264 without B-frames, and AAC. It is encoded once and kept in build/.
-func liveClip(b *testing.B) string {
-	path := harness.RepoPath("build/bench-live.flv")
+// liveClip returns the clip of most rows.
+func liveClip(b *testing.B) string { return liveRow{}.clip(b) }
+
+// clip returns the path of an FLV file with H.264 without B-frames, and AAC. It is encoded once and kept in build/.
+func (r liveRow) clip(b *testing.B) string {
+	kbits := r.kbits()
+	path := harness.RepoPath(fmt.Sprintf("build/bench-live-%d.flv", kbits))
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
 	proxytest.Must(b, os.MkdirAll(filepath.Dir(path), 0o755))
 	harness.RunFFmpeg(b, filepath.Dir(path), strings.Fields(fmt.Sprintf(`-y
 		-f lavfi -i testsrc2=s=640x360:r=%d,noise=c0s=30,noise=c0s=6:c0f=t -f lavfi -i anoisesrc=r=48000 -t %v
-		-c:v libx264 -preset ultrafast -g %v -b:v 2M -maxrate 2M -bufsize 2M -pix_fmt yuv420p
-		-c:a aac -aac_coder fast -ac 2 -b:a 128k -f flv bench-live.flv.part`,
-		liveFPS, liveClipTime.Seconds(), liveFPS*liveGOP.Seconds()))...)
+		-c:v libx264 -preset ultrafast -g %v -b:v %[4]dk -maxrate %[4]dk -bufsize %[4]dk -pix_fmt yuv420p
+		-c:a aac -aac_coder fast -ac 2 -b:a %dk -f flv %s.part`,
+		liveFPS, liveClipTime.Seconds(), liveFPS*liveGOP.Seconds(), kbits, liveAudio, filepath.Base(path)))...)
 	proxytest.Must(b, os.Rename(path+".part", path))
 	return path
 }
@@ -155,11 +172,15 @@ func liveWeir(binary string, flags ...string) liveStarter {
 			"-admin", admin, "-splitter.udp", "", "-admission.shed-cpu", "0", "-log.level", "error")
 		cmd.Args = append(cmd.Args, flags...)
 		origin := row.startOrigin(b)
-		if origin != nil {
+		if origin != nil && !row.hasCameras() {
 			cmd.Args = append(cmd.Args, "-origin", origin.rtmpServer())
 		}
 		switch row.name {
 		case pullsRow:
+		case idleCamerasRow, viewedCamerasRow:
+			for path, url := range row.cameras(origin) {
+				cmd.Args = append(cmd.Args, "-source", "/"+path+"="+url+"#always,transport=tcp")
+			}
 		case forwardsRow, originDeathRow:
 			cmd.Args = append(cmd.Args, "-publish", "/live/#origin")
 		default:
@@ -170,7 +191,7 @@ func liveWeir(binary string, flags ...string) liveStarter {
 		return &liveTarget{measuredProcess: process, origin: origin, admin: admin, urls: map[string]string{
 			"flv": stream + ".flv", "ts": stream + ".ts", "hls": stream + "/plain.m3u8", "hls-ts": stream + "/ts.m3u8",
 			"rtmp": "rtmp://" + rtmp + "/live/s%d", "rtsp": "rtsp://" + rtsp + "/live/s%d",
-			"srt": "srt://" + srt + "?streamid=#!::r=live/s%d",
+			"srt": "srt://" + srt + "?streamid=#!::r=live/s%d", "ll-hls": stream + "/index.m3u8",
 		}}
 	}
 }
@@ -251,7 +272,7 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 	defer os.RemoveAll(server.files)
 	ingest, watched := server, server
 	switch r.name {
-	case pullsRow:
+	case pullsRow, idleCamerasRow, viewedCamerasRow:
 		ingest = server.origin
 		defer ingest.stop()
 	case forwardsRow:
@@ -276,7 +297,7 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 	if err != nil {
 		return nil, err
 	}
-	gigabytes := float64(cmp.Or(r.viewers, r.streams)) * liveRate * liveDuration.Seconds() / 1e9
+	gigabytes := float64(cmp.Or(r.viewers, r.streams)*(r.kbits()+liveAudio)) / 8e6 * liveDuration.Seconds()
 	got := figures{"s/GB": cpu.Seconds() / gigabytes, "MB": float64(server.memory(b)) / 1e6}
 	if slices.Sort(delays); len(delays) > 0 {
 		got["ms-p50"], got["ms-p99"] = harness.Median(delays), delays[len(delays)*99/100]

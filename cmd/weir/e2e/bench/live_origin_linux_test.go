@@ -17,6 +17,9 @@ const pullsRow = "pulls"
 
 // startOrigin returns the origin for one round, or nil if the row has none.
 func (r liveRow) startOrigin(b *testing.B) *liveTarget {
+	if r.hasCameras() {
+		return startMediaMTX(b, liveRow{})
+	}
 	if r.name != pullsRow && r.name != forwardsRow {
 		return nil
 	}

@@ -23,7 +23,7 @@ import (
 var livePlayers = map[string]func(c *liveClient, url string) error{
 	"rtmp": (*liveClient).playRTMP, "flv": (*liveClient).playFLV, "ts": (*liveClient).playTS,
 	"srt": (*liveClient).playSRT, "rtsp": (*liveClient).playRTSP, "hls": (*liveClient).playHLS,
-	"hls-ts": (*liveClient).playHLS,
+	"hls-ts": (*liveClient).playHLS, "ll-hls": (*liveClient).playLowLatency,
 }
 
 // get returns the body of an unending HTTP response.
