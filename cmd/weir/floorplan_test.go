@@ -53,6 +53,8 @@ var floorPlan = []layer{
 	{"proxy/uplink", system + formats + contract + "proxy/manifest"},
 	{"proxy/builtin", system + formats + contract + "proxy/uplink"},
 	{endpoints, system + formats + contract},
+	{"proxy/front/internal/h2", system}, // it knows no caches and no viewers
+	{"proxy/front", base + "proxy/front/internal/h2"},
 	{services, base},
 
 	{"splitter/internal/format/codec", system + formats},

@@ -1,0 +1,301 @@
+package h2
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httptrace"
+	"net/textproto"
+	"os"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"golang.org/x/net/http2"
+
+	"weir/proxy/proxytest"
+)
+
+// Handlers see the same requests as with net/http, and its client gets the same responses.
+func TestHandlersWorkAsWithNetHTTP(t *testing.T) {
+	f := func(name string, handler http.HandlerFunc) {
+		t.Run(name, func(t *testing.T) {
+			oracle := httptest.NewUnstartedServer(handler)
+			oracle.EnableHTTP2 = true
+			oracle.StartTLS()
+			defer oracle.Close()
+			own := startServer(t, handler).goClient()
+			for _, method := range []string{"GET", "HEAD", "POST"} {
+				want, got := exchange(oracle.Client(), method, oracle.URL), exchange(own, method, "https://edge")
+				if got != want {
+					t.Errorf("%s\n got %.900s\nwant %.900s", method, got, want)
+				}
+			}
+		})
+	}
+	f("request", func(w http.ResponseWriter, r *http.Request) {
+		declared := fmt.Sprint(r.Trailer)
+		n, err := io.Copy(io.Discard, r.Body)
+		fmt.Fprintln(w, r.Proto, r.Host, r.URL, r.RequestURI, r.Header, r.ContentLength, r.TLS != nil)
+		fmt.Fprintln(w, n, err, declared, r.Trailer)
+	})
+	f("nothing", func(http.ResponseWriter, *http.Request) {})
+	f("sniffed", func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "<html>") })
+	f("long", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", "300010")
+		w.Write(zeros[:10])
+		w.Write(zeros[:300000])
+	})
+	f("no content", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(204); w.Write(zeros[:1]) })
+	f("fields", func(w http.ResponseWriter, _ *http.Request) {
+		h := w.Header()
+		h["Date"], h["Content-Type"], h["Two"] = nil, nil, []string{"a", "b"}
+		h["Bad Name"], h["Bad-Value"] = []string{"a"}, []string{"a\r\nb: c"}
+		h.Set("Transfer-Encoding", "chunked")
+		h.Set("Large", strings.Repeat("x", 3*maxFrameSize))
+		w.WriteHeader(http.StatusTeapot)
+		h.Set("Late", "a")
+		io.WriteString(w, "tea")
+	})
+	f("trailers", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Trailer", "a, Unused")
+		io.WriteString(w, "body")
+		w.(http.Flusher).Flush()
+		w.Header().Set("A", "1")
+		w.Header().Set(http.TrailerPrefix+"B", "2")
+	})
+	f("interim", func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Link", "</a>")
+		w.Header().Set("Content-Length", "2")
+		w.WriteHeader(http.StatusEarlyHints)
+		io.WriteString(w, "ok")
+	})
+	f("abort", func(w http.ResponseWriter, _ *http.Request) {
+		w.Write(zeros[:10000])
+		w.(http.Flusher).Flush()
+		panic(http.ErrAbortHandler)
+	})
+}
+
+// exchange describes the response to a request. A POST has a body beyond the windows, and a trailer.
+func exchange(c *http.Client, method, base string) string {
+	var b strings.Builder
+	ctx := httptrace.WithClientTrace(context.Background(), &httptrace.ClientTrace{
+		Got1xxResponse: func(code int, h textproto.MIMEHeader) error {
+			fmt.Fprintln(&b, code, h)
+			return nil
+		},
+	})
+	req, _ := http.NewRequestWithContext(ctx, method, base+"/a%2Fb?c=d", nil)
+	req.Host, req.Header = "edge", http.Header{"Cookie": {"a=b; c=d"}, "X-Two": {"a", "b"}}
+	if method == "POST" {
+		req.Body, req.Trailer = io.NopCloser(strings.NewReader(string(zeros))), http.Header{"Sum": {"1"}}
+		req.Header.Set("Expect", "100-continue")
+	}
+	res, err := c.Do(req)
+	if err != nil {
+		return err.Error()
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(res.Body)
+	dates := len(res.Header["Date"])
+	delete(res.Header, "Date")
+	fmt.Fprintf(&b, "%d %d %v %v %v %q", res.StatusCode, dates, res.Header, res.Trailer, err != nil, body)
+	return b.String()
+}
+
+// Viewers share the pieces of a ready response.
+func TestRespond(t *testing.T) {
+	viewer := startServer(t, nil).goClient()
+	for range 2 {
+		res, err := viewer.Get("https://edge/ready")
+		proxytest.Must(t, err)
+		header, body := fmt.Sprint(res.StatusCode, res.Header), proxytest.ReadAll(t, res.Body)
+		if header != `206 map[Content-Length:[100002] Etag:["a:b"]]` || body != "a"+string(zeros[:100000])+"z" {
+			t.Errorf("%s, %d bytes", header, len(body))
+		}
+	}
+}
+
+func TestIncompleteResponsesAreReset(t *testing.T) {
+	s := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "10000")
+		w.Write(zeros[:9999])
+		switch r.URL.Path {
+		case "/panic":
+			panic("bug")
+		case "/long":
+			w.Write(zeros[:2])
+		case "/late":
+			w.Write(zeros[:1])
+			panic(http.ErrAbortHandler)
+		}
+	})
+	c := s.dial(Config{}).greet(defaultWindow).read()
+	for _, path := range []string{"/short", "/panic", "/long", "/late"} {
+		c.wantReset(c.get(path), http2.ErrCodeInternal)
+	}
+	if n := s.panics.Swap(0); n != 1 {
+		t.Errorf("%d panics were reported", n)
+	}
+}
+
+// Flush sends all that was written, and a reset by the client cancels the handler.
+func TestFlushAndCancel(t *testing.T) {
+	canceled := make(chan struct{})
+	c := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Content-Length", "10000")
+		w.Write(zeros[:10000])
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+		close(canceled)
+	}).dial(Config{}).greet(defaultWindow).read()
+	id := c.get("/")
+	c.await("the body", func(t *transcript) bool { return t.replies[id].size == 10000 })
+	c.WriteRSTStream(id, http2.ErrCodeCancel)
+	<-canceled
+}
+
+func TestReadDeadline(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+			start := time.Now()
+			http.NewResponseController(w).SetReadDeadline(start.Add(time.Second))
+			body, err := io.ReadAll(r.Body)
+			if len(body) != 3 || !errors.Is(err, os.ErrDeadlineExceeded) || time.Since(start) != time.Second {
+				t.Errorf("read %d bytes in %v: %v", len(body), time.Since(start), err)
+			}
+		}).pipe(Config{}).greet(0)
+		id := c.request("POST", "/", false)
+		c.upload(id, 3)
+		c.wantBody(id, 0)
+	})
+}
+
+// stalledPipe returns a client that has sent its preface, and does not read yet. Every write to it blocks.
+func (s *testServer) stalledPipe() *client {
+	near, far := net.Pipe()
+	return newClient(s.t, near, s.serve(far, nil, Config{})).greet(maxWindow)
+}
+
+// Behind a full socket, a playlist waits for neither the end of a download nor a round of all downloads.
+func TestPlaylistPassesDownloads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startServer(t, nil).stalledPipe()
+		c.get("/stuck")
+		const downloads = 20
+		for range downloads {
+			c.get("/1000000")
+		}
+		synctest.Wait()
+		framer := http2.NewFramer(nil, c.conn)
+		sizes := map[uint32]int{}
+		for total := 0; total < 3*downloads*maxTurn; {
+			frame, err := framer.ReadFrame()
+			proxytest.Must(t, err)
+			if data, ok := frame.(*http2.DataFrame); ok {
+				sizes[data.StreamID] += len(data.Data())
+				total += len(data.Data())
+			}
+			synctest.Wait()
+		}
+		for id := uint32(3); id < c.nextID; id += 2 {
+			if sizes[id] < 2*maxTurn || sizes[id] > 4*maxTurn {
+				t.Errorf("stream %d has got %d bytes in three rounds", id, sizes[id])
+			}
+		}
+		playlist := c.get("/500")
+		synctest.Wait()
+		c.read().wantBody(playlist, 500)
+		c.inspect(func(got *transcript) bool {
+			if before := slices.Index(got.data, playlist); before > 8 {
+				t.Errorf("the playlist has waited for %d frames", before)
+			}
+			return true
+		})
+	})
+}
+
+// A download leaves a share of the connection's window to others.
+func TestConnectionWindowIsShared(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startServer(t, nil).pipe(Config{})
+		io.WriteString(c.conn, http2.ClientPreface)
+		c.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize, Val: maxWindow})
+		c.get("/endless")
+		synctest.Wait()
+		playlist := c.get("/500")
+		for range 2 {
+			synctest.Wait()
+			c.WriteWindowUpdate(0, 1000)
+		}
+		c.wantBody(playlist, 500)
+	})
+}
+
+func TestDrainLosesNoRequest(t *testing.T) {
+	f := func(name string, answersPing bool, want time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := startServer(t, nil)
+				c := s.pipe(Config{}).greet(10)
+				paused := c.get("/20")
+				c.awaitHeader(paused)
+				start := time.Now()
+				s.Drain()
+				c.await("PING", func(t *transcript) bool { return len(t.pings) == 1 })
+				crossing := c.get("/10")
+				if answersPing {
+					c.WritePing(true, drainPing)
+				}
+				c.await("two GOAWAYs", func(t *transcript) bool {
+					return slices.Equal(t.goAways, []goAway{{lastID: maxStreamID}, {lastID: crossing}})
+				})
+				if took := time.Since(start); took != want {
+					t.Errorf("the last GOAWAY came after %v", took)
+				}
+				c.wantBody(crossing, 10)
+				c.wantReset(c.get("/10"), http2.ErrCodeRefusedStream)
+				<-time.After(time.Minute)
+				c.WriteWindowUpdate(paused, 10)
+				c.wantBody(paused, 20)
+				c.awaitResult()
+			})
+		})
+	}
+	f("with an answer", true, 0)
+	f("without one", false, phaseTimeout)
+}
+
+// A client may not retry if a connection ends before its first request.
+func TestDrainAwaitsFirstRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startServer(t, nil)
+		s.Drain()
+		c, silent := s.pipe(Config{}).greet(10), s.pipe(Config{}).greet(10)
+		<-time.After(phaseTimeout / 2)
+		if c.inspect(func(t *transcript) bool { return len(t.goAways) > 0 }) {
+			t.Error("GOAWAY before the first request")
+		}
+		c.wantBody(c.get("/10"), 10)
+		c.awaitResult()
+		silent.awaitResult()
+	})
+}
+
+func TestConnectionCloseDrains(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := startServer(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Connection", "close")
+		}).pipe(Config{}).greet(0)
+		c.wantBody(c.get("/"), 0)
+		c.await("two GOAWAYs", func(t *transcript) bool { return len(t.goAways) == 2 })
+		c.awaitResult()
+	})
+}
