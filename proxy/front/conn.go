@@ -25,7 +25,7 @@ type conn struct {
 	peeked    []byte   // read with the PROXY header; owned by the reading goroutine
 	release   func()
 	records   *recordBatcher // between TLS and this connection; only for HTTPS
-	certName  string         // the name in the client's certificate; not set for HTTP/2
+	certName  string         // the name in the client's certificate; not set for net/http's HTTP/2
 	tunnel    *rtsp.Tunnel   // the tunnel whose GET this connection carries, or nil
 	inTunnel  bool           // a tunnel owns this connection as its POST
 	isProxied bool           // it began with a PROXY header

@@ -22,6 +22,7 @@ func (f *Front) shutdown(srv *http.Server) {
 			srv.Close() //nolint:errcheck // the drain timeout has passed
 		}
 	})
+	closing.Go(func() { f.ownHTTP2.Shutdown(ctx) })
 	f.drainViewers(ctx, timeout/10)
 	closing.Wait()
 	f.drainViewers(ctx, timeout/10) // fast-path connections, which net/http considers idle: see fastPathConn.Close
@@ -37,6 +38,7 @@ func (f *Front) waitAfterHandOver(srv *http.Server) {
 		return
 	}
 	srv.SetKeepAlivesEnabled(false) // close each connection after its pending response
+	f.ownHTTP2.Drain()
 	tick := time.NewTicker(handOverPollInterval)
 	defer tick.Stop()
 	for f.connections() > 0 {

@@ -93,10 +93,15 @@ func (r *fastPathRequest) parseRequestLine(line string) bool {
 		}
 	}
 	target, ok := strings.CutSuffix(target, " HTTP/1.1")
+	return ok && r.parseTarget(r.cutPathToken(target))
+}
+
+// cutPathToken moves the token of a target to r, and returns the rest.
+func (r *fastPathRequest) cutPathToken(target string) string {
 	if r.takesPathTokens && allInClass(target, inTarget) {
 		r.pathToken, target = pathtoken.Cut(target)
 	}
-	return ok && r.parseTarget(target)
+	return target
 }
 
 // parseTarget accepts only the origin-form (RFC 9112 §3.2.1).

@@ -91,7 +91,7 @@ func newTestFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *test
 	d := &testFront{gate: &proxytest.FakeAdmitter{}, done: make(chan struct{})}
 	cfg := Config{
 		Options: Options{
-			HTTP: "127.0.0.1:0", RTSP: "127.0.0.1:0",
+			HTTP: "127.0.0.1:0", RTSP: "127.0.0.1:0", HTTP2Server: http2ServerOf(t),
 			FirstByte: 10 * time.Second, Idle: 2 * time.Minute,
 			DrainNotice: 5 * time.Second, DrainTimeout: 100 * time.Second,
 		},

@@ -4,7 +4,8 @@
 // at shutdown. It knows nothing about media.
 //
 // Simple HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast path that
-// bypasses net/http, with or without TLS; see fastPathConn.
+// bypasses net/http, with or without TLS; see fastPathConn. HTTP/2 is served by net/http or by package h2, as
+// Options.HTTP2Server selects.
 //
 // The client's address comes from a PROXY protocol header, X-Forwarded-For or Forwarded only if the sender is a
 // configured proxy. Credentials that admission control has consumed are removed before the handler sees an HTTP
@@ -43,6 +44,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
+	"weir/proxy/front/internal/h2"
 	"weir/proxy/httprule"
 	"weir/proxy/icecast"
 	"weir/proxy/inherit"
@@ -107,6 +109,7 @@ type Front struct {
 	rtsp, rtsps        *listener
 	peerRTSP, peerHTTP *listener // nil without a cluster
 	ports              []protocolPort
+	ownHTTP2           h2.Server // has connections only if cfg.HTTP2Server selects it
 	rules              atomic.Pointer[httprule.Set]
 	draining           atomic.Bool
 	lastReadiness      atomic.Pointer[readinessResult]
@@ -118,7 +121,7 @@ type Front struct {
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
-	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn, *http2Writer or *http.Request
+	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn, *http2Writer, *h2.Stream or *http.Request
 	empty   chan struct{}              // closed when viewers becomes empty; nil without a waiter
 }
 
@@ -231,6 +234,7 @@ func (f *Front) Run(ctx context.Context) error {
 	stop()
 	stopPeers()
 	wg.Wait()
+	f.ownHTTP2.Wait()
 	<-f.whenEmpty() // net/http does not wait for handlers of closed connections
 	f.log.Info("stopped")
 	return err

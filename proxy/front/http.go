@@ -84,10 +84,7 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	x := newExchange(remoteAddr(r), http1Conn(r))
 	defer x.release()
 	x.takesPathTokens = f.takesPathTokens()
-	if x.takesPathTokens {
-		x.splitPathToken(r)
-	}
-	x.header.read(r.Header)
+	x.readHeader(r)
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
 		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle, keepAlive: keepAlivePolicy{f, records.conn}}
 		if r.Method != http.MethodHead { // its body is discarded
@@ -100,6 +97,14 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 		w = h2
 	}
 	f.serveRequest(w, r, x)
+}
+
+// readHeader splits a token off the path of r, and reads its header.
+func (x *exchange) readHeader(r *http.Request) {
+	if x.takesPathTokens {
+		x.splitPathToken(r)
+	}
+	x.header.read(r.Header)
 }
 
 // serveRequest validates and normalizes a request that is no hit, checks it with admission control, and passes it to

@@ -40,10 +40,15 @@ func (r *fastPathRequest) readHTTP2(req *http.Request) bool {
 	r.head, r.host = req.Method == http.MethodHead, req.Host
 	r.isHTTP2 = true
 	isSimple := (r.head || req.Method == http.MethodGet) && req.ContentLength == 0
-	if !isSimple || r.header.class > extendedRequest || r.header.namesTwoClients() {
+	return isSimple && r.mayBeHTTP2Hit(req.RequestURI)
+}
+
+// mayBeHTTP2Hit parses the target of a GET or HEAD whose header has been read, and reports whether both allow a hit.
+func (r *fastPathRequest) mayBeHTTP2Hit(target string) bool {
+	if r.header.class > extendedRequest || r.header.namesTwoClients() {
 		return false
 	}
-	return r.parseTarget(req.RequestURI) && r.path != readyPath
+	return r.parseTarget(target) && r.path != readyPath
 }
 
 // writeHit implements hitWriter.

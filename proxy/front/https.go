@@ -19,13 +19,13 @@ func (f *Front) acceptHTTPS(ctx context.Context, srv *http.Server, wg *sync.Wait
 		if err != nil {
 			return
 		}
-		wg.Go(func() { f.serveHTTPS(ctx, srv, c.(*conn)) })
+		wg.Go(func() { f.serveHTTPS(ctx, srv, c.(*conn), wg) })
 	}
 }
 
 // serveHTTPS performs the TLS handshake and passes the connection to srv. net/http could do the handshake, but the fast
-// path has to sit between it and TLS, and only if ALPN has not selected HTTP/2.
-func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
+// path has to sit between it and TLS, and only if ALPN has not selected HTTP/2. Weir's own HTTP/2 server runs in wg.
+func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn, wg *sync.WaitGroup) {
 	defer proxy.Recover(f.log, proxy.ScopeHTTP, func(error) { c.Close() })
 	if f.awaitHandshake(ctx, c) != nil {
 		c.Close()
@@ -37,8 +37,12 @@ func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn) {
 	err := secure.HandshakeContext(ctx)
 	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read reports it
 
-	l := &singleConnListener{conn: secure, addr: c.LocalAddr()} // net/http responds to a failed handshake, and logs it
 	state := secure.ConnectionState()
+	if err == nil && state.NegotiatedProtocol == "h2" && f.cfg.HTTP2Server == ownHTTP2Server {
+		wg.Go(func() { f.serveOwnHTTP2(ctx, srv, c, secure) }) // without the large stack of the handshake
+		return
+	}
+	l := &singleConnListener{conn: secure, addr: c.LocalAddr()} // net/http responds to a failed handshake, and logs it
 	if p := state.NegotiatedProtocol; err == nil && (p == "" || p == "http/1.1") {
 		c.certName = clientCertName(&state)
 		c.records.isHTTP1 = true

@@ -205,7 +205,7 @@ func TestTLSRecordsAreBatched(t *testing.T) {
 	f("HTTP/2.0", 2000, 0, 1, false)
 	f("HTTP/2.0", 40_000, 0, 1, false)
 	f("HTTP/2.0", 200_000, 0, 4, false)
-	f("HTTP/2.0", 200_000, 20_000, 40, true)
+	f("HTTP/2.0", 200_000, 20_000, 40, http2ServerOf(t) == goHTTP2Server) // package h2 knows the window
 }
 
 // The fast path reports the client's certificate to admission control.

@@ -19,6 +19,8 @@ type Options struct {
 	HTTPS, RTSPS string // disabled by default
 	// DisableHTTP2 makes the HTTPS listener offer only HTTP/1.1.
 	DisableHTTP2 bool
+	// HTTP2Server selects what serves HTTP/2: net/http, or Weir's own server.
+	HTTP2Server string // go (default) or weir
 	// Protocols are the listeners of other protocols; see Declare.
 	Protocols []*ProtocolListener
 	// Cert and Key name the PEM files of the certificate chain and the private key. They are reloaded when they change.
@@ -48,6 +50,12 @@ type Options struct {
 	DrainTimeout time.Duration // default 5m
 }
 
+// The values of Options.HTTP2Server.
+const (
+	goHTTP2Server  = "go"
+	ownHTTP2Server = "weir"
+)
+
 // Flags defines the front's flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
@@ -57,6 +65,9 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.Var((*negatedFlag)(&o.DisableHTTP2), "https.http2",
 		"offer HTTP/2 on -https. With false, viewers use HTTP/1.1, which needs less CPU, but a browser then makes "+
 			"only six requests at a time, and LL-HLS on Apple's devices needs HTTP/2")
+	fs.StringVar(&o.HTTP2Server, "https.http2-server", goHTTP2Server,
+		"which server handles HTTP/2 on -https: `go|weir`. Weir's own needs less CPU and memory per viewer than "+
+			"that of Go's standard library, but is newer")
 	fs.StringVar(&o.RTSPS, "rtsps", "",
 		"listen `address` for RTSPS (RTSP over TLS) viewers, usually :8322. Empty disables it")
 	fs.StringVar(&o.Cert, "tls.cert", "",
@@ -159,6 +170,9 @@ func (o *Options) Validate() error {
 	}
 	if o.ClientAuth != "" && o.ClientAuth != "require" && o.ClientAuth != "optional" {
 		errs = append(errs, fmt.Errorf("-tls.client-auth %q: must be require or optional", o.ClientAuth))
+	}
+	if !slices.Contains([]string{"", goHTTP2Server, ownHTTP2Server}, o.HTTP2Server) {
+		errs = append(errs, fmt.Errorf("-https.http2-server %q: must be go or weir", o.HTTP2Server))
 	}
 	check := func(bad bool, name string, d time.Duration, want string) {
 		if bad {

@@ -27,22 +27,29 @@ func TestFlags(t *testing.T) {
 			t.Errorf("%q: %+v, %v, want %+v", args, *o, o.Validate(), want)
 		}
 	}
-	def := Options{HTTP: ":8080", RTSP: ":8554", ClientAuth: "require",
+	def := Options{HTTP: ":8080", RTSP: ":8554", ClientAuth: "require", HTTP2Server: "go",
 		FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainNotice: 5 * time.Second, DrainTimeout: 5 * time.Minute}
 	f("", def)
 	f("-https.http2", def)
 	http1 := def
 	http1.DisableHTTP2 = true
 	f("-https.http2=false", http1)
+	own := def
+	own.HTTP2Server = "weir"
+	f("-https.http2-server weir", own)
+	own.HTTP2Server = "nginx"
+	if err := own.Validate(); err == nil || err.Error() != `-https.http2-server "nginx": must be go or weir` {
+		t.Errorf("an unknown HTTP/2 server: %v", err)
+	}
 	def.HTTP, def.DrainNotice = "", 0
 	f("-http= -drain.notice 0s", def)
 	f("-http= -rtsp :1 -front.first-byte 2s -front.idle 3s -drain.notice 4s -drain.timeout 0s",
 		Options{
 			ClientAuth: "require", RTSP: ":1", FirstByte: 2 * time.Second, Idle: 3 * time.Second,
-			DrainNotice: 4 * time.Second,
+			DrainNotice: 4 * time.Second, HTTP2Server: "go",
 		})
 	f("-http= -rtsp= -https :1 -rtsps :2 -tls.cert a.pem -tls.key b.pem -drain.notice 0s",
-		Options{ClientAuth: "require", HTTPS: ":1", RTSPS: ":2", Cert: "a.pem", Key: "b.pem",
+		Options{ClientAuth: "require", HTTPS: ":1", RTSPS: ":2", Cert: "a.pem", Key: "b.pem", HTTP2Server: "go",
 			FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainTimeout: 5 * time.Minute})
 }
 

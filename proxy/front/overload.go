@@ -61,7 +61,7 @@ func (p keepAlivePolicy) apply(status int, refusal *proxy.Refusal, h http.Header
 	}
 }
 
-// refuse adds "Connection: close" to a refusal beyond maxRefusedConns. For HTTP/2, net/http turns that into a GOAWAY.
+// refuse adds "Connection: close" to a refusal beyond maxRefusedConns. An HTTP/2 server turns that into a GOAWAY.
 func (p keepAlivePolicy) refuse(r *proxy.Refusal, h http.Header) {
 	if p.c == nil || !isForCapacity(r) || p.isShared() {
 		return

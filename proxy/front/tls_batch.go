@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/proxy/front/internal/h2"
 	"weir/proxy/poison"
 )
 
@@ -34,6 +35,8 @@ var (
 // holds a buffer only during a batch.
 type recordBatcher struct {
 	*conn
+	queue *h2.SendQueue // takes all records if package h2 serves the connection; set before it does
+
 	isHTTP1  bool         // announced bytes always follow at once, so a batch needs no timer; set before the first expect
 	expected atomic.Int64 // bytes announced by expect, and not written yet
 
@@ -59,6 +62,9 @@ func (b *recordBatcher) expect(n int) { b.expected.Add(int64(n)) }
 
 // Write implements [net.Conn].
 func (b *recordBatcher) Write(p []byte) (int, error) {
+	if b.queue != nil {
+		return b.queue.Write(p)
+	}
 	b.takeTurn()
 	defer b.endTurn()
 	isLast := b.expected.Add(int64(-len(p))) <= 0

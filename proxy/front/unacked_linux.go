@@ -4,9 +4,12 @@ package front
 
 import (
 	"net"
+	"syscall"
 	"unsafe"
 
 	"golang.org/x/sys/unix"
+
+	"weir/proxy/tcp"
 )
 
 // unackedBytes returns the number of unacknowledged bytes in the send buffer (SIOCOUTQ, tcp(7)).
@@ -33,4 +36,19 @@ func hasHungUp(c *net.TCPConn) bool {
 		unix.RawSyscall(unix.SYS_PPOLL, uintptr(unsafe.Pointer(&state)), 1, uintptr(unsafe.Pointer(&noWait)))
 	})
 	return state.Revents&unix.POLLRDHUP != 0
+}
+
+// tryWrite writes as much of b as the socket accepts without waiting, and returns that length. It ignores the
+// deadline, which crypto/tls expires after its close_notify alert.
+func tryWrite(raw syscall.RawConn, b []byte) (n int) {
+	_ = raw.Control(func(fd uintptr) { n, _ = tcp.Write(fd, b) }) // a blocking write reports any error
+	return max(n, 0)
+}
+
+// limitUnsent makes the socket accept no more once n bytes wait for the network (TCP_NOTSENT_LOWAT). Bytes in flight do
+// not count, so a distant client loses no throughput.
+func limitUnsent(raw syscall.RawConn, n int) {
+	_ = raw.Control(func(fd uintptr) { // without it, the send buffer is the limit
+		_ = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_NOTSENT_LOWAT, n)
+	})
 }
