@@ -38,19 +38,19 @@ const (
 type hitWay struct {
 	name, program string
 	scheme        string
-	isHTTP2       bool
-	isOneShot     bool // each request has a connection of its own, and so goes to net/http
+	http2Server   string // the value of -https.http2-server, or "" for HTTP/1.1
+	isOneShot     bool   // each request has a connection of its own, and so goes to net/http
 }
 
 func (way hitWay) transport() *http.Transport {
 	return &http.Transport{
 		TLSClientConfig:    &tls.Config{InsecureSkipVerify: true},
-		DisableCompression: true, DisableKeepAlives: way.isOneShot, ForceAttemptHTTP2: way.isHTTP2,
+		DisableCompression: true, DisableKeepAlives: way.isOneShot, ForceAttemptHTTP2: way.http2Server != "",
 	}
 }
 
 // The same drawn requests get the same responses, and are counted alike, on the fast path, through net/http, over
-// HTTP/2, and at the last release.
+// HTTP/2 from both servers, and at the last release.
 func TestHitsAreTheSameEveryWay(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{
@@ -73,7 +73,8 @@ func compareHits(t *testing.T, s *hitSite) {
 		{name: "fast path", program: current, scheme: "http"},
 		{name: "fast path with TLS", program: current, scheme: "https"},
 		{name: "net/http", program: current, scheme: "http", isOneShot: true},
-		{name: "HTTP/2", program: current, scheme: "https", isHTTP2: true},
+		{name: "HTTP/2", program: current, scheme: "https", http2Server: "go"},
+		{name: "own HTTP/2", program: current, scheme: "https", http2Server: "weir"},
 	} {
 		edges[way.name] = s.startEdge(way)
 	}
@@ -114,8 +115,8 @@ func TestLiveHitsAreTheSameEveryWay(t *testing.T) {
 		"-splitter.udp=", "-source=/signed/cam=" + camera.URL() + "/live/clock", "-splitter.hls-window=10m",
 		"-admission.token-transport=query", "-trusted-proxies=127.0.0.0/8", "-rule=/signed/#cors=https://tv.example",
 	})
-	for _, isHTTP2 := range []bool{false, true} {
-		e := s.startEdge(hitWay{program: harness.Binary(t), scheme: "https", isHTTP2: isHTTP2})
+	for _, http2Server := range []string{"", "go", "weir"} {
+		e := s.startEdge(hitWay{program: harness.Binary(t), scheme: "https", http2Server: http2Server})
 		oneShot := &cacheEdge{url: e.url, client: &http.Client{Transport: hitWay{isOneShot: true}.transport()}}
 		list := e.get(t.Context(), "/signed/cam/weir_plain.m3u8?token="+s.token)
 		s.paths = []string{"/signed/cam/weir_00000000_seg1.m4s"}
@@ -241,6 +242,9 @@ func (s *hitSite) startEdge(way hitWay) *cacheEdge {
 	cmd.Args = append(cmd.Args, s.flags...)
 	if way.scheme == "https" {
 		cmd.Args = append(cmd.Args, "-http=", "-tls.cert=cert", "-tls.key=key")
+	}
+	if way.http2Server != "" {
+		cmd.Args = append(cmd.Args, "-https.http2-server", way.http2Server)
 	}
 	cmd.Dir = s.dir
 	e := runCache(t, addr, cmd, "http://"+admin+"/readyz")

@@ -98,6 +98,12 @@ func sessionService(w http.ResponseWriter, r *http.Request) {
 
 func TestForwardAuthDecidesAsBehindNginx(t *testing.T) {
 	t.Parallel()
+	for _, server := range http2Servers {
+		t.Run(server, func(t *testing.T) { testForwardAuth(t, server) })
+	}
+}
+
+func testForwardAuth(t *testing.T, http2Server string) {
 	var verdicts atomic.Int64
 	service := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		verdicts.Add(1)
@@ -114,7 +120,7 @@ func TestForwardAuthDecidesAsBehindNginx(t *testing.T) {
 	n := harness.RunNode(t, zap.New(core), "-rtsp", "", "-admin", "127.0.0.1:0", "-http", "127.0.0.1:0",
 		"-https", "127.0.0.1:0", "-tls.cert", keys+"/cert.pem", "-tls.key", keys+"/key.pem", "-origin", origin,
 		"-admission.hook", service.URL, "-admission.hook-format", "forward", "-admission.hook-timeout", "1m",
-		"-rule", "/#drop-request-header=Cookie,drop-request-header=X-Api-Key")
+		"-rule", "/#drop-request-header=Cookie,drop-request-header=X-Api-Key", "-https.http2-server", http2Server)
 	edge, transport := "http://"+n.Front.HTTPAddr().String(), newTransport(t)
 
 	f := func(path string, status int, lines ...string) {

@@ -61,6 +61,9 @@ var canceledRoutes = []struct {
 	{"GET", "/cam.aac?%d", liveStream},
 }
 
+// http2Servers are the values of -https.http2-server.
+var http2Servers = []string{"go", "weir"}
+
 // The ways in which a request reaches the edge. The last two cannot half-close.
 var canceledWays = []string{"HTTP/1.0", "HTTP/1.1", "fast path", "HTTP/2", "lower tier"}
 
@@ -80,10 +83,12 @@ func TestResponseIsCompleteOrAborted(t *testing.T) {
 	file, err := os.ReadFile(harness.ClipPath())
 	proxytest.Must(t, err)
 	for seed := range uint64(3) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r := &cancelRound{t: t, file: file, requests: randomRequests(seed, len(file))}
-			r.run()
-		})
+		for _, server := range http2Servers {
+			t.Run(fmt.Sprint("seed ", seed, " ", server), func(t *testing.T) {
+				r := &cancelRound{t: t, file: file, requests: randomRequests(seed, len(file)), http2Server: server}
+				r.run()
+			})
+		}
 	}
 }
 
@@ -108,6 +113,7 @@ func randomRequests(seed uint64, size int) (all []*canceledRequest) {
 
 // A cancelRound takes its requests to their points, half-closes some, and drains the edge under the others.
 type cancelRound struct {
+	http2Server string
 	t           *testing.T
 	file        []byte
 	requests    []*canceledRequest
@@ -156,7 +162,7 @@ func (r *cancelRound) start() (drain func()) {
 	proxytest.Must(t, c.Parse(append([]string{
 		"-origin", origin.URL, "-vod", "/vod/*=" + origin.URL + "/files/*.ts", "-splitter.udp", "",
 		"-source", "/cam=" + edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath,
-		"-https", "127.0.0.1:0", "-tls.cert", cert, "-tls.key", key,
+		"-https", "127.0.0.1:0", "-tls.cert", cert, "-tls.key", key, "-https.http2-server", r.http2Server,
 	}, common...)))
 	r.edge, err = edge.New(c, proxytest.Logger(t), zap.NewAtomicLevel())
 	proxytest.Must(t, err)

@@ -143,7 +143,11 @@ func (c linkClient) get(target string, header ...string) (res *http.Response, bo
 func forEachMode(t *testing.T, test func(t *testing.T, c linkClient), flags ...string) {
 	t.Parallel()
 	for _, mode := range []string{"splitter,cache,passthrough", "passthrough"} {
-		t.Run(mode, func(t *testing.T) { startLinkSite(t, append(flags, "-mode", mode)...).forEachWay(test) })
+		for _, server := range http2Servers {
+			t.Run(mode+" "+server, func(t *testing.T) {
+				startLinkSite(t, append(flags, "-mode", mode, "-https.http2-server", server)...).forEachWay(test)
+			})
+		}
 	}
 }
 
