@@ -91,7 +91,7 @@ TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c
 # select has the arguments of go test for the tests with a tag; see deploy/tagged.sh.
 select = -run "$$(deploy/tagged.sh tests $(1))" $$(deploy/tagged.sh packages $(1))
 # CORE are the packages whose goroutines share the most state.
-CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front cluster tcp) \
+CORE := ./cache ./cache/store ./admission ./passthrough/relay $(addprefix ./proxy/,front front/internal/h2 cluster tcp) \
         ./splitter/flow $(addprefix ./splitter/internal/,live netio publish)
 
 .PHONY: compile
@@ -220,9 +220,9 @@ bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk an
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
 .PHONY: bench-audience
-bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit
+bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit, HTTP2_SERVER=weir
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkAudience$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 60m ./cmd/weir/e2e/bench \
-		-args $(if $(OLD),-old $(OLD))
+		-args $(if $(OLD),-old $(OLD)) $(if $(HTTP2_SERVER),-http2-server $(HTTP2_SERVER))
 
 .PHONY: bench-crowd
 bench-crowd: ## send an edge more HLS viewers than its CPU can serve, three times; needs root, and 12 minutes

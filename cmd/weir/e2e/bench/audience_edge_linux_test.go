@@ -71,6 +71,9 @@ func (r audienceRow) startWeir(b *testing.B, name, binary string, flags ...strin
 	} else {
 		flags = append(flags, "-http=", "-https", addr)
 	}
+	if name == "weir" && *http2Server != "" { // an older build may lack the flag
+		flags = append(flags, "-https.http2-server", *http2Server)
+	}
 	p := startMeasured(b, name, addr, exec.Command(binary, flags...))
 	return &audienceEdge{name: name, addr: addr, pids: []int{p.pid}, stop: p.stop}
 }

@@ -13,7 +13,10 @@ import (
 	"weir/cmd/weir/internal/harness"
 )
 
-var audienceScale = flag.Float64("scale", 1, "the factor for the number of BenchmarkAudience's viewers")
+var (
+	audienceScale = flag.Float64("scale", 1, "the factor for the number of BenchmarkAudience's viewers")
+	http2Server   = flag.String("http2-server", "", "-https.http2-server for the current build in BenchmarkAudience")
+)
 
 const (
 	audienceSettleDelay = 4 * time.Second  // after the last viewer has arrived
@@ -50,12 +53,17 @@ func audienceRows() []audienceRow {
 	dvr.window = 3600
 	channels := modelStream{kbits: map[string]int{"video": 500}, segment: 4 * time.Second, window: 6, channels: 200}
 	vod := modelStream{kbits: channels.kbits, segment: 2 * time.Second, window: 15, channels: 100, isVOD: true}
+	hd := modelStream{kbits: map[string]int{"video": 5000, "audio": 128}, segment: 6 * time.Second, window: 6}
+	film := modelStream{
+		kbits: map[string]int{"video": 4000}, segment: 4 * time.Second, window: 15, channels: 7, isVOD: true,
+	}
 	published := modelStream{segment: liveGOP}
 	return []audienceRow{
 		{name: "live-h2", viewers: 100, stream: tv},
 		{name: "live-tls", transport: overTLS, viewers: 100, stream: tv},
 		{name: "live-proxy", transport: overProxy, viewers: 300, stream: tv},
 		{name: "live-proxy-via", transport: overProxy, viewers: 300, stream: tv, hasVia: true},
+		{name: "hd-h2", viewers: 60, stream: hd},
 		{name: "signed-h2", viewers: 100, stream: tv, isSigned: true},
 		{name: "signed-proxy", transport: overProxy, viewers: 300, stream: tv, isSigned: true},
 		{name: "ll-h2", viewers: 40, stream: lowLatency},
@@ -65,6 +73,7 @@ func audienceRows() []audienceRow {
 		{name: "dvr-path-h2", viewers: 80, stream: dvr, isSigned: true, isInPath: true},
 		{name: "channels-proxy", transport: overProxy, viewers: 300, stream: channels},
 		{name: "vod-proxy", transport: overProxy, viewers: 400, stream: vod},
+		{name: "film-h2", viewers: 60, stream: film},
 		{name: "pass-proxy", transport: overProxy, viewers: 150, stream: tv, isRelayed: true},
 		{name: "memory-h2", viewers: 1000, stream: radio},
 		{name: "memory-tls", transport: overTLS, viewers: 1000, stream: radio},
