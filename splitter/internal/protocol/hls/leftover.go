@@ -70,10 +70,19 @@ func (o *feedOutput) leftoverFile(name string, query url.Values, began time.Time
 		return nil
 	}
 	m := o.current.Load()
-	if (m != nil && hasPlaylist(*m)) || o.feed.FailedRank() == 0 { // the player may have had a newer one
+	if (m != nil && hasPlaylist(*m)) || !o.isStillFailed(l.peer) { // the player may have had a newer one
 		return nil
 	}
 	return l.playlist
+}
+
+// isStillFailed reports whether a packager has failed, and no stand-in is known to have taken its place. The old
+// process of an upgrade sees no claims, and knows only how its last request has ended.
+func (o *feedOutput) isStillFailed(peer *peerSegmentProvider) bool {
+	if o.feed.IsLeaving() {
+		return peer.isUnreachable.Load()
+	}
+	return o.feed.FailedRank() != 0
 }
 
 // cachedFile returns a media file that the peer has sent, or nil.

@@ -38,7 +38,8 @@ type peerSegmentProvider struct {
 	unlisted position        // likewise
 	isEnded  bool            // it belongs to an endedStream
 
-	reading atomic.Int64 // bytes reserved for the responses that are being read
+	reading       atomic.Int64 // bytes reserved for the responses that are being read
+	isUnreachable atomic.Bool  // the last request has got no response
 
 	mu          sync.Mutex
 	state       hls.PlaylistContinuity
@@ -210,6 +211,9 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 		req.Header.Set(endedHeader, "1")
 	}
 	res, err := pp.client.AskEdge(pp.peer, req)
+	if ctx.Err() == nil {
+		pp.isUnreachable.Store(err != nil)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errPeerUnavailable, err)
 	}

@@ -54,7 +54,7 @@ func newRadio(t *testing.T, up proxy.Upstream, window time.Duration) *feedOutput
 	archive, err := timeshift.New(timeshift.Config{Window: r.TimeshiftWindow, Log: f.Log})
 	proxytest.Must(t, err)
 	kept := hashlru.New[live.StreamKey, hls.PlaylistContinuity](1)
-	out := newFeedOutput(f, &Config{Timeshift: archive, Linger: time.Hour, watched: &sync.Map{}}, kept)
+	out := newFeedOutput(f, &Config{Feeds: r, Timeshift: archive, Linger: time.Hour, watched: &sync.Map{}}, kept)
 	t.Cleanup(func() { out.Close(t.Context()) })
 	return out
 }

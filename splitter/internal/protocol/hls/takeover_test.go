@@ -160,6 +160,27 @@ func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
 	})
 }
 
+func TestOldProcessServesTheLastPlaylistOfAFailedPackager(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		playAll(460, 475, o, e.out)
+		last, err := o.respond(t.Context(), standardName, nil)
+		proxytest.Must(t, err)
+		peer := (*o.current.Load()).(*peerSegmentProvider)
+		o.cfg.Feeds.LeaveShared(t.Context())
+		e.hasFailed.Store(true)
+		<-time.After(playlistTTL + time.Millisecond)
+		began := time.Now()
+		if _, err := peer.respond(t.Context(), standardName, nil); !errors.Is(err, errPeerUnavailable) {
+			t.Fatal(err)
+		}
+		playAll(475, 480, o)
+		if got := o.leftoverFile(standardName, nil, began); got != last {
+			t.Errorf("a player that waits gets %v", got)
+		}
+	})
+}
+
 // A ladder gets no flush before it has joined its renditions.
 func TestFlushAfterAStallIsMadeUpFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
