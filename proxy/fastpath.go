@@ -75,8 +75,8 @@ func (r *FastRequest) RawPath() string {
 }
 
 // A FastResponse is an encoded HTTP response from a FastHandler. The caller of Hit writes Header and Body to the
-// client. It then calls Done once, even after a failed write, to release cache memory. Until then it may modify Header
-// and the slice Body, but not the body's bytes.
+// client. It then calls Done once, even after a failed write, to release cache memory. Until then it may modify Header.
+// Responses may share Body, so it only reads that.
 type FastResponse struct {
 	Header []byte        // an EncodedHeader
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
