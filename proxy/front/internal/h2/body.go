@@ -111,8 +111,9 @@ func (b *body) receiveTrailer(f *http2.MetaHeadersFrame) error {
 
 // advance checks the length after a frame, and wakes the handler.
 func (b *body) advance(isLast bool) error {
-	isWrong := b.received > b.length || (isLast && b.received < b.length)
-	if b.length >= 0 && isWrong {
+	isShort := isLast && b.received < b.length
+	isLong := b.length >= 0 && b.received > b.length
+	if isLong || (isShort && !b.s.hasSentHeader) { // curl ends an upload when it sees a refusal, and reads the rest
 		return streamError(b.s.id, http2.ErrCodeProtocol)
 	}
 	b.isComplete = isLast
@@ -187,6 +188,9 @@ func (b *body) end() error {
 	}
 	if !b.isComplete {
 		return b.s.err
+	}
+	if b.received < b.length {
+		return io.ErrUnexpectedEOF
 	}
 	for _, field := range b.trailer {
 		name := canonicalName(field.Name)

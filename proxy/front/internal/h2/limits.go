@@ -35,7 +35,7 @@ const (
 	// connUploadWindow bounds the unread request bodies of a connection. The window of a stream is smaller, so that
 	// one unread body does not stop the others.
 	connUploadWindow   = 1 << 20
-	streamUploadWindow = 768 << 10
+	streamUploadWindow = 960 << 10
 
 	// minProgress is the number of bytes that a response must send within Config.WriteTimeout (CVE-2019-9511, 9517).
 	minProgress = 64 << 10

@@ -355,7 +355,6 @@ func TestMalformedRequestsEndTheirStream(t *testing.T) {
 		for _, fields := range append(slices.Clone(malformedRequests),
 			requestFields("GET /a HTTP/1.1", "/"),
 			requestFields("GET", "http://other/"),
-			requestFields("GET", "/", "host", "other"),
 			requestFields("GET", "/", "host", "edge", "host", "edge"),
 			requestFields("GET", "/", "content-length", "1"),
 			requestFields("GET", "/", "content-length", "+0"),

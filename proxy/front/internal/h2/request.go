@@ -1,6 +1,7 @@
 package h2
 
 import (
+	"cmp"
 	"net/http"
 	"net/textproto"
 	"net/url"
@@ -60,10 +61,10 @@ func (r *Request) readFields() bool {
 	for _, field := range r.Fields {
 		switch value := field.Value; field.Name {
 		case "host":
-			if hasHost || (r.Host != "" && r.Host != value) {
+			if hasHost {
 				return false
 			}
-			r.Host, hasHost = value, true
+			r.Host, hasHost = cmp.Or(r.Host, value), true // as in net/http, :authority replaces it
 		case "te":
 			if hasTE || (value != "trailers" && value != "") {
 				return false

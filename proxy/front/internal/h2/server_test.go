@@ -299,3 +299,29 @@ func TestConnectionCloseDrains(t *testing.T) {
 		c.awaitResult()
 	})
 }
+
+// curl ends an upload short of its length when it sees a refusal, and then reads the response.
+func TestRefusalOutlivesAnAbandonedUpload(t *testing.T) {
+	readErr := make(chan error, 1)
+	s := startServer(t, func(w http.ResponseWriter, r *http.Request) {
+		w.WriteHeader(http.StatusOK)
+		w.(http.Flusher).Flush()
+		_, err := io.Copy(io.Discard, r.Body)
+		readErr <- err
+		io.WriteString(w, "no")
+	})
+	c := s.dial(Config{}).greet(defaultWindow).read()
+	id := c.request("PUT", "/", false, "content-length", "100")
+	c.awaitHeader(id)
+	c.WriteData(id, true, zeros[:1])
+	c.wantBody(id, len("no"))
+	if err := <-readErr; err != io.ErrUnexpectedEOF {
+		t.Errorf("the handler's read has ended with %v", err)
+	}
+}
+
+func TestAuthorityReplacesHost(t *testing.T) {
+	s := startServer(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Host+r.Header.Get("Host")) })
+	c := s.dial(Config{}).greet(defaultWindow).read()
+	c.wantBody(c.request("GET", "/", true, "host", "another.example"), len("edge"))
+}
