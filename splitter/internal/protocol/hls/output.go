@@ -252,7 +252,7 @@ func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time
 		state.Number = max(state.Number, o.seen, now.Unix())
 		o.firstNumber = state.Number
 	}
-	opt.Terms = state
+	opt.Terms, o.firstBreaks = state, state.Breaks
 	o.isStandIn = failed != 0
 	o.awaitsMedia = o.failedRank != 0 && !isLadder // a ladder has no history from before the failure
 	return start(nil)

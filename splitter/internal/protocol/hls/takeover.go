@@ -265,6 +265,7 @@ func (o *feedOutput) keepHistory(now time.Time) {
 type takeover struct {
 	startedAt   time.Time
 	firstNumber int64  // the highest PlaylistContinuity.Number of a window that a new playlist follows; otherwise 0
+	firstBreaks int64  // likewise for Breaks; with more, that window's players would see no discontinuity
 	failedRank  uint64 // of the edge for which the backend stands in, until it has a playlist; otherwise 0
 	isStandIn   bool   // it has started a new playlist in place of an edge that does not respond
 	// awaitsMedia is set while a stand-in has only history. If the only encoder is connected to the failed edge, that
@@ -334,8 +335,8 @@ func (o *feedOutput) isOutdated(window *hls.Muxer) bool {
 	if m == nil || (*m).edge() != "" || isStarting(*m) {
 		return false
 	}
-	theirs, ours := continuityOf(window), (*m).continuity()
-	isBelow := theirs.Number <= o.firstNumber && theirs.Breaks <= ours.Breaks
+	theirs := continuityOf(window)
+	isBelow := theirs.Number <= o.firstNumber && theirs.Breaks <= o.firstBreaks
 	return isBelow && endOfSegments(window).Before(o.startedAt.Add(dateTolerance))
 }
 

@@ -302,6 +302,30 @@ func TestResumedPackagerReadsGossipBeforeItTakesWindows(t *testing.T) {
 	})
 }
 
+// Without a player of its own, the stand-in does not know the discontinuity sequence of the failed packager.
+func TestPlayersOfAReturningPackagerSeeADiscontinuity(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := &packagingEdge{}
+		e.Upstream = proxytest.Env(t).Upstream
+		e.out, e.feeds = newRadio(t, nil, 0), livetest.NewRegistry(t, live.RegistryConfig{}, nil)
+		_, err := e.out.ensureBackend()
+		proxytest.Must(t, err)
+		playAll(0, 350, e.out)
+		theirs := e.out.continuity()
+		e.hasFailed.Store(true)
+		<-time.After(10 * time.Second) // the Unix time passes their media sequence
+		o := newRadio(t, e, 0)
+		_, err = o.ensureBackend()
+		proxytest.Must(t, err)
+		playAll(850, 1100, o)
+		e.hasFailed.Store(false)
+		playAll(1100, 1400, o)
+		if first := o.continuity().Breaks - 1; first < theirs.Breaks {
+			t.Errorf("discontinuity sequence %d follows %d", first, theirs.Breaks-1)
+		}
+	})
+}
+
 func TestStandInKeepsTheStream(t *testing.T) {
 	f := func(name string, hasServed, wantsSamePlaylist bool) {
 		synctest.Test(t, func(t *testing.T) {
