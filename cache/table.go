@@ -239,10 +239,10 @@ func (t *objectTable) insert(o *object, f *cacheFill) {
 	}
 }
 
-// replaces reports whether old is the same variant, or a personal copy of what all viewers now share.
+// replaces reports whether old is the same variant, or a personal copy of what all viewers of its scheme now share.
 func (m *objectMetadata) replaces(old *objectMetadata) bool {
 	if old.isPersonal() && !m.isPersonal() {
-		return m.provesStorable()
+		return m.provesStorable() && m.fitsScheme(old.isForHTTPS())
 	}
 	return old.Variant == m.Variant && slices.Equal(old.Vary, m.Vary)
 }
