@@ -114,7 +114,11 @@ func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (cut int) {
 			next, _ := m.cellOf(f)
 			endsSegment := next != cell || f.Away
 			mayCut := next != cell || (m.ladder == nil && (f.Away || cut == 0))
-			if mayCut && length+length/segments >= minLifetime {
+			average := length / segments
+			if m.fitsFirstSegment(fs[:i]) {
+				average = length
+			}
+			if mayCut && length+average >= minLifetime {
 				cut = i
 			}
 			if endsSegment {
@@ -125,6 +129,14 @@ func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (cut int) {
 		length += f.Lasts
 	}
 	return cut
+}
+
+// fitsFirstSegment reports whether the first playlist for Options.HasPlayers has fs as one segment, although they may
+// span a cut of the grid. With two short segments, it would have to wait for more media.
+func (m *Muxer) fitsFirstSegment(fs []*mp4.Fragment) bool {
+	isBreak := func(f *mp4.Fragment) bool { return f.Away || f.Head != fs[0].Head }
+	isShort := len(fs) > 0 && totalDuration(fs) <= m.longestSegment()
+	return m.opt.HasPlayers && m.ladder == nil && isShort && !slices.ContainsFunc(fs[1:], isBreak)
 }
 
 // isReadyForNewPlayers reports whether a playlist is as long as a first one without Options.HasPlayers.
@@ -173,7 +185,11 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	m.place(m.open(), nil, all[0])
 	m.lastKey = all[0].Begins - maxGOP // the GOP before it is unknown
 	m.splices.dropPending(all[0].PresentationTime() - spliceTolerance)
+	isOneSegment := m.fitsFirstSegment(all[:edge])
 	for i, f := range all {
+		if isOneSegment && i < edge && f.Key {
+			m.lastCell, _ = m.cellOf(f)
+		}
 		m.addFragment(f, i == edge)
 	}
 	m.startup = nil

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -194,6 +195,30 @@ func TestStartForWaitingPlayers(t *testing.T) {
 	f(25, 26, false)
 	f(25, 51, true)
 	f(50, 51, true)
+}
+
+// A first keyframe in the middle of a grid cell delays running players no more than one on the grid.
+func TestStartForWaitingPlayersOffTheGrid(t *testing.T) {
+	t.Parallel()
+	m := newTestMuxer(Options{
+		HasPlayers: true, Terms: PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2},
+		SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins },
+	})
+	camera := newFragmentSource(40*time.Millisecond, 25)
+	camera.next(25)
+	f := func(frames int, want ...time.Duration) {
+		t.Helper()
+		m.Add(camera.next(frames)...)
+		var got []time.Duration
+		for _, g := range m.current.Load().segments {
+			got = append(got, g.start.Round(time.Second)/time.Second)
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("segments start at the seconds %d, want %d", got, want)
+		}
+	}
+	f(51, 1, 3)
+	f(75, 1, 3, 4, 6)
 }
 
 // A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.
