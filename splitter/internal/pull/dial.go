@@ -39,7 +39,12 @@ func (p *reconnectSupervisor) describeAnywhere(ctx context.Context) (*upstreamSe
 	if edge := p.newOwner(); edge != "" {
 		return p.dialEdge(ctx, edge)
 	}
-	return p.describeUpstream(ctx, direct)
+	hasNewClaim := p.watchClaims()
+	conn, err := p.describeUpstream(ctx, direct)
+	if err != nil && ctx.Err() == nil && hasNewClaim() {
+		return p.describeAnywhere(ctx)
+	}
+	return conn, err
 }
 
 // describeUpstream is describe without regard to running pulls. direct bypasses the owner.

@@ -67,6 +67,13 @@ func (p *reconnectSupervisor) awaitsStart() bool {
 	return !p.hasPlayed && p.checked == nil && p.mayUseRTMP()
 }
 
+// watchClaims returns a function that reports whether another edge has found the stream whose start the pull awaits.
+// It may have appeared at an origin that has refused this pull, and that is not asked again for a while.
+func (p *reconnectSupervisor) watchClaims() (hasNewClaim func() bool) {
+	isWatching := p.awaitsStart() && len(p.feed.Holders()) == 0
+	return func() bool { return isWatching && len(p.feed.Holders()) > 0 }
+}
+
 // forwardedTo recognizes the origin to which an edge forwards the stream. It returns nil if none does, and for a pull
 // that plays, which only dials in order to leave its origin.
 func (p *reconnectSupervisor) forwardedTo() func(origin string) bool {
@@ -219,7 +226,7 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 	// To the search, a refused credential looks like a missing stream, so strangers may have spent its budget. An
 	// origin that stays silent has accepted the credential, which then earns one round free of charge.
 	hasFreeRound := r.sup.feed.HasCredential()
-	awaitsStart := r.sup.awaitsStart()
+	awaitsStart, hasNewClaim := r.sup.awaitsStart(), r.sup.watchClaims()
 	if awaitsStart {
 		defer r.sup.feed.SetSilent(false)
 	}
@@ -238,6 +245,9 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 			searched = nil
 		case <-r.changed:
 		case <-repeat.C:
+			if hasNewClaim() {
+				return false
+			}
 			isReconnecting := r.sup.hasPlayed && time.Since(began) < r.sup.cfg.Timeout
 			if isReconnecting || hasFreeRound && r.isOpen() {
 				hasFreeRound = false

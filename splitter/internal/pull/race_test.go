@@ -51,6 +51,10 @@ func (*rtmpOrigins) Candidates() []search.Candidate {
 }
 
 func (o *rtmpOrigins) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {
+	if w.Edge != "" {
+		conn, _ := net.Pipe()
+		return &proxy.Link{Conn: conn, URL: &url.URL{Scheme: "rtsp"}, Origin: w.Edge, Mark: "peer"}, nil
+	}
 	name, s := cmp.Or(w.Origin, "a"), search.NewIndex().New(search.Resource{Path: w.Path}, &o.budgets)
 	s.Pool = o
 	conn, _ := net.Pipe()
@@ -73,7 +77,9 @@ func (o *rtmpOrigins) open(ctx context.Context, l *proxy.Link, opt live.OpenSour
 	case !proxy.Sleep(ctx, wait):
 		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNotSent}
 	}
-	opt.OnFound()
+	if opt.OnFound != nil {
+		opt.OnFound()
+	}
 	o.sessions.Add(1)
 	return rtmpSession{origins: o}, nil
 }
@@ -131,6 +137,48 @@ func TestRaceAmongSilentOrigins(t *testing.T) {
 	f(&rtmpOrigins{starts: starts{"b": 4000 * ms}}, false, "b", 4000*ms)
 	f(&rtmpOrigins{starts: starts{"b": 1200 * ms}, hangsUp: "b"}, true, "b", 1500*ms)
 	f(&rtmpOrigins{}, false, "", 5000*ms)
+}
+
+// claimingPeer is a cluster in which another edge claims the stream as soon as it has started there.
+type claimingPeer struct {
+	proxy.Directory
+	origins *rtmpOrigins
+}
+
+const peerName = "edge 2"
+
+func (claimingPeer) AwaitAnnouncements(context.Context) {}
+
+func (d claimingPeer) Holders(string) []proxy.Holder {
+	if time.Since(d.origins.began) < d.origins.starts[peerName] {
+		return nil
+	}
+	return []proxy.Holder{{Edge: peerName}}
+}
+
+// The origin that gets the stream has already disconnected the waiting pull, and the others stay silent.
+func TestWaitingPullAdoptsStreamThatAnotherEdgeFinds(t *testing.T) {
+	f := func(claimed time.Duration, want string, within time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			o := &rtmpOrigins{starts: map[string]time.Duration{peerName: claimed, "c": 4 * time.Second}, hangsUp: "b"}
+			u, got := o.puller(t), ""
+			r := o.registry(func(ctx context.Context, f *live.Feed) error {
+				f.Directory = claimingPeer{origins: o}
+				defer func() { f.Directory = nil }()
+				if conn, err := u.newSupervisor(f).describe(ctx); err == nil {
+					got = conn.link.Origin
+					conn.close()
+				}
+				return errGaveUp
+			})
+			r.Open(t.Context(), live.StreamKey{Path: "/a"}) // fails with errGaveUp
+			if took := time.Since(o.began); got != want || took > within || o.sessions.Load() != 0 {
+				t.Errorf("got %q after %v, and %d sessions are left", got, took, o.sessions.Load())
+			}
+		})
+	}
+	f(2*time.Second, peerName, 2*time.Second+repeatInterval)
+	f(time.Hour, "c", 4*time.Second)
 }
 
 func TestTentativeRequestDoesNotAwaitSilentOrigins(t *testing.T) {
