@@ -1,6 +1,7 @@
 package cache
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"net/http"
@@ -11,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/httprule"
 	"weir/proxy/proxytest"
 )
@@ -24,7 +26,9 @@ func (r *testCache) setRules(rules string) {
 	r.Change(fs)
 }
 
-func pass(d time.Duration) { <-time.After(d) }
+// pass waits for d. It sets no timer for 0: goroutines of one bubble that receive from expired timers share a context
+// of the race detector, and can crash it (Go 1.26).
+func pass(d time.Duration) { proxy.Sleep(context.Background(), d) }
 
 const (
 	ruleLivePlaylist = "#EXTM3U\n#EXT-X-TARGETDURATION:4\n#EXTINF:4,\n1.ts?device=a\n#EXTINF:4,\n2.ts?device=a\n"
