@@ -119,8 +119,8 @@ func (p *Packager) mux(f *media.Frame) {
 	}
 }
 
-// StartAt makes the first fragment begin at the given decode time, so that the output continues an earlier one. It must
-// be called before the first frame.
+// StartAt makes the next fragment begin at the given decode time, so that the output continues an earlier one. It must
+// not be called concurrently with WriteFrame.
 func (p *Packager) StartAt(at time.Duration) { p.start = at }
 
 // Shift adds an offset to all times. It replaces StartAt, and must be called before the first frame.
@@ -159,8 +159,9 @@ func (p *Packager) timescale() int {
 // Key.
 func (p *Packager) publish(runs []sampleRun, f *Fragment) {
 	f.Link, f.Head, f.number = chain.New[Fragment](), p.init, p.tail.number+1
-	if f.number == 1 && p.start > 0 {
+	if p.start > 0 {
 		p.shift = (p.start - p.duration(runs[0].dts) + time.Millisecond).Truncate(time.Millisecond)
+		p.start = 0
 	}
 	f.PTS = p.duration(runs[0].dts + int64(runs[0].samples[0].ptsOffset))
 	for i := range runs {

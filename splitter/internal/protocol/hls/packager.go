@@ -13,6 +13,7 @@ import (
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"
 	"weir/splitter/mp4"
@@ -98,16 +99,15 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	c := &localSegmentProvider{member: m, last: packager.Newest()}
 	sink := frames.Sink(packager)
 	if previous == nil {
-		packager.StartAt(o.startAt)
 		if opt.HasPlayers {
 			newReader = o.history.take
 		}
 		opt.ShortStart = opt.ShortStart || src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
 		if opt.ReplacesOpen {
-			packager.StartAt(o.unlisted.start)
-			sink = &cutPackager{Packager: packager, video: c.cutoff, others: c.cutoff}
-			c.cutoff = remux.Cutoff{}
+			sink = c.continueAt(o.unlisted.start, packager)
+		} else {
+			packager.StartAt(o.startAt)
 		}
 	} else {
 		var start time.Duration
@@ -126,6 +126,17 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	}
 	c.dash, c.detach = dash.New(c.muxer, opt.Query), sync.OnceFunc(m.Attach(sink, newReader))
 	return c, nil
+}
+
+// continueAt returns the sink through which the first segment after the cutoff begins at the given timestamp.
+func (p *localSegmentProvider) continueAt(start time.Duration, packager *mp4.Packager) frames.Sink {
+	cutoff := p.cutoff
+	if packager.Tracks()[0].Kind == media.Video {
+		return &continuingPackager{Packager: packager, isEarly: cutoff.Drops, start: start}
+	}
+	packager.StartAt(start)
+	p.cutoff = remux.Cutoff{}
+	return &cutPackager{Packager: packager, cutoff: cutoff}
 }
 
 func (p *localSegmentProvider) edge() string { return "" }

@@ -206,20 +206,35 @@ func (o *feedOutput) canReplaceOpen(state hls.PlaylistContinuity) bool {
 	return isNext && state.Breaks > 0 && !o.feed.IsTimeshifted()
 }
 
-// A cutPackager drops the frames before a cutoff ahead of the packager, whose first fragment is then the first one of
-// the playlist.
+// A continuingPackager gives the first keyframe after a cutoff the timestamp at which an earlier playlist ends. It
+// packages the frames before that too, for its reader to drop. Audio that was ahead of the video then goes into the
+// fragments that the earlier playlist has had it in, and is neither repeated nor replaced with silence.
+type continuingPackager struct {
+	*mp4.Packager
+	isEarly func(pts, duration time.Duration) bool // see remux.Cutoff.Drops
+	start   time.Duration                          // 0 once that keyframe has come
+}
+
+// WriteFrame implements frames.Sink.
+func (p *continuingPackager) WriteFrame(f *media.Frame) {
+	isAfterCutoff := f.Video != nil && !p.isEarly(f.PTS, f.Duration)
+	if isAfterCutoff && f.IsKey && p.start > 0 {
+		p.StartAt(p.start)
+		p.start = 0
+	}
+	p.Packager.WriteFrame(f)
+}
+
+// A cutPackager drops the frames of a stream without video that precede a cutoff. Dropping fragments would be less
+// exact, since each has several frames.
 type cutPackager struct {
 	*mp4.Packager
-	video, others remux.Cutoff
+	cutoff remux.Cutoff
 }
 
 // WriteFrame implements frames.Sink.
 func (p *cutPackager) WriteFrame(f *media.Frame) {
-	cutoff := &p.others
-	if f.Video != nil {
-		cutoff = &p.video
-	}
-	if !cutoff.Drops(f.PTS, time.Second) { // not all frames have a duration
+	if !p.cutoff.Drops(f.PTS, time.Second) { // not all frames have a duration
 		p.Packager.WriteFrame(f)
 	}
 }

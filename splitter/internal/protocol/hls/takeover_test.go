@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strconv"
@@ -17,10 +18,14 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/proxy/rtp"
+	"weir/splitter/frames"
 	"weir/splitter/hls"
+	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/web"
+	"weir/splitter/mp4"
 )
 
 func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
@@ -133,6 +138,41 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 			t.Errorf("the playlist starts at frame %d, and the old one ends at %d", first, listed)
 		}
 	})
+}
+
+// In MPEG-TS, audio is often ahead of the video, so a segment ends with audio from after the next keyframe.
+func TestStandInRepeatsNoAudio(t *testing.T) {
+	const frame, lead, gop = 20 * time.Millisecond, 10, 50
+	tracks := media.Tracks(proxytest.ParseSDP(t, proxytest.SDPVideoAudio).Media)
+	sets := [][]byte{[]byte("\x67\x42\xc0\x1e\x95\xa7\x90"), []byte("\x68\xce\x38\x80")}
+	video, err := frames.ParseVideoParams(rtp.H264, sets)
+	proxytest.Must(t, err)
+	audio := frames.AudioParamsOf(&tracks[1])
+	// thirdKeyframe returns its fragment, of a packager that gets the frames from the given one on.
+	thirdKeyframe := func(from int, wrap func(*mp4.Packager) frames.Sink) *mp4.Fragment {
+		p, err := mp4.NewProgramPackager(tracks)
+		proxytest.Must(t, err)
+		sink := wrap(p)
+		for n := from; n <= 2*gop; n++ {
+			at := time.Duration(n) * frame
+			data := fmt.Appendf(nil, "\xfc audio %d.", n+lead)
+			sink.WriteFrame(&media.Frame{Track: 1, Audio: audio, PTS: at + lead*frame, Duration: frame, Data: data})
+			sink.WriteFrame(&media.Frame{Video: video, PTS: at, DTS: at, Duration: frame, IsKey: n%gop == 0})
+		}
+		return p.Newest()
+	}
+	old := thirdKeyframe(0, func(p *mp4.Packager) frames.Sink {
+		p.StartAt(time.Minute)
+		return p
+	})
+	standIn := thirdKeyframe(gop, func(p *mp4.Packager) frames.Sink {
+		isEarly := func(pts, _ time.Duration) bool { return pts < old.PTS-keyframeMargin }
+		return &continuingPackager{Packager: p, isEarly: isEarly, start: old.Begins}
+	})
+	samples := func(f *mp4.Fragment) []byte { return f.Bytes[bytes.Index(f.Bytes, []byte("mdat")):] }
+	if (standIn.Begins-old.Begins).Abs() > time.Millisecond || !bytes.Equal(samples(standIn), samples(old)) {
+		t.Errorf("got %q at %v, want %q at %v", samples(standIn), standIn.Begins, samples(old), old.Begins)
+	}
 }
 
 func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
