@@ -80,10 +80,11 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	}
 	all := m.startup[first:]
 	firstCut, edge := m.gridCuts(all)
-	hurried := m.hurriedCut(all)
+	whole, hurried := m.hurriedCut(all)
 	switch open := totalDuration(all[edge:]); {
 	case hurried > 0:
-		edge = hurried
+		m.startWith(all, whole, hurried)
+		return
 	case m.canStart(totalDuration(all[firstCut:edge]), open) && !m.opt.IsRecorded: // a recording omits no frame
 		all, edge = all[firstCut:], edge-firstCut
 	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
@@ -93,50 +94,48 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	default:
 		edge = len(all) - 1
 	}
-	m.startWith(all, edge)
+	m.startWith(all, edge, edge)
 }
 
 // hurriedCut returns the index of the keyframe at which the first playlist for Options.HasPlayers can end, or 0. It
-// prefers the grid, and the muxers of a ladder keep to that, since they must make the same cuts.
+// prefers the grid, and the muxers of a ladder keep to that, since they must make the same cuts. The fragments from
+// whole to cut, if any, must become one segment: split in two, they would make the playlist wait for more media.
 //
 // hls.js takes a playlist for expired once it has not advanced for its length plus an average segment, and then no
 // longer skips the media that was lost before it. The next segment takes up to 1.25 target durations, and a reload
 // half of one.
-func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (cut int) {
+func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (whole, cut int) {
 	if !m.opt.HasPlayers || m.continuity.Part == 0 { // a GOP that an outage has cut short is no basis for targets
-		return 0
+		return 0, 0
 	}
 	minLifetime := time.Duration(m.continuity.Segment) * time.Second * 15 / 8
 	cell, _ := m.cellOf(fs[0])
 	length, segments := time.Duration(0), time.Duration(1)
+	lastBreak, segmentsAtBreak := 0, segments
 	for i, f := range fs {
 		if i > 0 && f.Key {
 			next, _ := m.cellOf(f)
-			endsSegment := next != cell || f.Away
-			mayCut := next != cell || (m.ladder == nil && (f.Away || cut == 0))
-			average := length / segments
-			if m.fitsFirstSegment(fs[:i]) {
-				average = length
+			isBreak := f.Away || f.Head != fs[i-1].Head
+			from, average := i, length/segments
+			sinceBreak := fs[i-1].Begins + fs[i-1].Lasts - fs[lastBreak].Begins
+			if m.ladder == nil && sinceBreak <= m.longestSegment() {
+				from, average = lastBreak, length/segmentsAtBreak
 			}
+			mayCut := next != cell || (m.ladder == nil && (isBreak || cut == 0))
 			if mayCut && length+average >= minLifetime {
-				cut = i
+				whole, cut = from, i
 			}
-			if endsSegment {
+			if next != cell || isBreak {
 				cell = next
 				segments++
+			}
+			if isBreak {
+				lastBreak, segmentsAtBreak = i, segments
 			}
 		}
 		length += f.Lasts
 	}
-	return cut
-}
-
-// fitsFirstSegment reports whether the first playlist for Options.HasPlayers has fs as one segment, although they may
-// span a cut of the grid. With two short segments, it would have to wait for more media.
-func (m *Muxer) fitsFirstSegment(fs []*mp4.Fragment) bool {
-	isBreak := func(f *mp4.Fragment) bool { return f.Away || f.Head != fs[0].Head }
-	isShort := len(fs) > 0 && totalDuration(fs) <= m.longestSegment()
-	return m.opt.HasPlayers && m.ladder == nil && isShort && !slices.ContainsFunc(fs[1:], isBreak)
+	return whole, cut
 }
 
 // isReadyForNewPlayers reports whether a playlist is as long as a first one without Options.HasPlayers.
@@ -169,8 +168,8 @@ func (m *Muxer) OpenSegment() OpenSegment {
 	return OpenSegment{Number: s.open().number, Start: s.open().start, OpenedAt: s.openedAt, DueAt: s.dueAt}
 }
 
-// startWith builds the first segments. The open one starts at all[edge].
-func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
+// startWith builds the first segments. The open one starts at all[edge], and all[whole:edge] are not split.
+func (m *Muxer) startWith(all []*mp4.Fragment, whole, edge int) {
 	m.chooseTargets(all[:edge])
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,
@@ -185,11 +184,8 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	m.place(m.open(), nil, all[0])
 	m.lastKey = all[0].Begins - maxGOP // the GOP before it is unknown
 	m.splices.dropPending(all[0].PresentationTime() - spliceTolerance)
-	isOneSegment := m.fitsFirstSegment(all[:edge])
 	for i, f := range all {
-		if isOneSegment && i < edge && f.Key {
-			m.lastCell, _ = m.cellOf(f)
-		}
+		m.skipsCuts = i > whole && i < edge
 		m.addFragment(f, i == edge)
 	}
 	m.startup = nil

@@ -25,7 +25,8 @@ import (
 // last playlists, but blocking requests fail with ErrEnded. Seal reports false if there has been no playlist.
 func (m *Muxer) Seal() bool {
 	if m.opt.IsRecorded && m.ladder == nil && len(m.startup) > 1 { // the broadcast is too short for a live playlist
-		m.startWith(m.startup, len(m.startup)-1)
+		last := len(m.startup) - 1
+		m.startWith(m.startup, last, last)
 		m.publish()
 	}
 	m.isSealed = true

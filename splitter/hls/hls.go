@@ -97,6 +97,7 @@ type Muxer struct {
 	cellEnd      time.Duration     // of that cell
 	frameCount   int               // frames in the open segment
 	keyCount     int               // keyframes among them
+	skipsCuts    bool              // only a break or a limit ends the open segment; see startWith
 	clock        *wallclock.Mapper // shared in a ladder
 
 	current atomic.Pointer[playlistSnapshot]

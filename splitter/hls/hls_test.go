@@ -197,28 +197,35 @@ func TestStartForWaitingPlayers(t *testing.T) {
 	f(50, 51, true)
 }
 
-// A first keyframe in the middle of a grid cell delays running players no more than one on the grid.
+// A keyframe in the middle of a grid cell delays running players no more than one on the grid.
 func TestStartForWaitingPlayersOffTheGrid(t *testing.T) {
 	t.Parallel()
-	m := newTestMuxer(Options{
-		HasPlayers: true, Terms: PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2},
-		SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins },
-	})
-	camera := newFragmentSource(40*time.Millisecond, 25)
-	camera.next(25)
-	f := func(frames int, want ...time.Duration) {
+	const frame = 40 * time.Millisecond
+	// f adds frames up to the given one, of which those from lost[0] to lost[1] are missing.
+	f := func(gop, first int, lost [2]int, last int, wantStarts ...int) {
 		t.Helper()
-		m.Add(camera.next(frames)...)
-		var got []time.Duration
-		for _, g := range m.current.Load().segments {
-			got = append(got, g.start.Round(time.Second)/time.Second)
+		m := newTestMuxer(Options{
+			HasPlayers: true, Terms: PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2},
+			SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins },
+		})
+		for n, f := range newFragmentSource(frame, gop).next(last + 1) {
+			f.Away = n == lost[1]
+			if n >= first && (n < lost[0] || n >= lost[1]) {
+				m.Add(f)
+			}
 		}
-		if !slices.Equal(got, want) {
-			t.Fatalf("segments start at the seconds %d, want %d", got, want)
+		var starts []int
+		for _, g := range m.current.Load().segments {
+			starts = append(starts, int(g.start.Round(frame)/frame))
+		}
+		if !slices.Equal(starts, wantStarts) {
+			t.Errorf("segments start at the frames %d, want %d", starts, wantStarts)
 		}
 	}
-	f(51, 1, 3)
-	f(75, 1, 3, 4, 6)
+	f(25, 25, [2]int{}, 75, 25, 75)
+	f(25, 25, [2]int{}, 150, 25, 75, 100, 150)
+	f(10, 20, [2]int{}, 70, 20, 70)
+	f(25, 50, [2]int{65, 125}, 175, 50, 125, 175)
 }
 
 // A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.

@@ -74,7 +74,7 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 			m.extendPart(hole)
 		}
 		isForced := edge || m.isFull(f) || m.splices.cutsAt(f)
-		if isForced || m.shouldEndSegment(f, startsCell) {
+		if isForced || (!m.skipsCuts && m.shouldEndSegment(f, startsCell)) {
 			m.startSegment(f, false, false)
 		}
 	}
