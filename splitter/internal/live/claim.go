@@ -55,7 +55,7 @@ func (f *Feed) updateClaim() {
 	case f.state == Up && (rank <= pinnedRank || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
 		if f.FailedRank() != 0 && !f.origin.IsInput { // for inputs, see Outrank
-			time.AfterFunc(StandInDelay, func() { f.Outrank(f.FailedRank()) })
+			time.AfterFunc(StandInDelay, f.keepStream)
 		}
 	}
 	isGivenUp := old.isGivenUp && f.state == Away
@@ -93,6 +93,13 @@ func (f *Feed) FailedRank() uint64 {
 		return 0
 	}
 	return all[0].Rank
+}
+
+// keepStream outranks an edge that still does not respond, unless that is left to an output.
+func (f *Feed) keepStream() {
+	if o := f.transferable(); o == nil || !o.WillOutrank() {
+		f.Outrank(f.FailedRank())
+	}
 }
 
 // Outrank makes the feed's claim precede one with the given FailedRank. Every edge claims a feed that reads inputs, so
@@ -159,6 +166,9 @@ type TransferableOutput interface {
 	AwaitsSuccessor() bool
 	// Transfer writes the state for this node's new process.
 	Transfer(w io.Writer) error
+	// WillOutrank reports whether the output stands in for that of a failed edge, and calls Feed.Outrank with its first
+	// playlist. If that edge returns sooner, its players then lose no media.
+	WillOutrank() bool
 }
 
 const (

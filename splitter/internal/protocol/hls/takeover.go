@@ -307,6 +307,13 @@ func (o *feedOutput) work(m segmentProvider, now time.Time) {
 	}
 }
 
+// WillOutrank implements live.TransferableOutput.
+func (o *feedOutput) WillOutrank() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.failedRank != 0 && o.current.Load() != nil
+}
+
 // publishDelay returns for how much longer the backend must publish nothing. o.mu must be held.
 func (o *feedOutput) publishDelay(now time.Time) time.Duration {
 	delay := o.gossipDelay(now)
