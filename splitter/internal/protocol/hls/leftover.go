@@ -12,38 +12,51 @@ import (
 // per segment has an even chance of not knowing that segment yet. It would lose it, and hls.js would misplace the new
 // playlist. An edge therefore goes on serving what it last got from that packager, for as long as a reload takes.
 
-const standardName = "/" + hls.StandardPlaylist
+const (
+	standardName   = "/" + hls.StandardPlaylist
+	lowLatencyName = "/" + hls.LowLatencyPlaylist // players that load no parts get it too, from index.m3u8
+)
+
+// isFollowed reports whether the named file is a playlist that can become part of a leftover.
+func isFollowed(name string) bool { return name == standardName || name == lowLatencyName }
+
+// A lastPlaylist is a peer's last response for a playlist.
+type lastPlaylist struct {
+	*hls.Response
+	end int64 // the number of the segment that it does not list yet, or 0 if that is unknown
+}
 
 // A leftover is what a closed peerSegmentProvider still has.
 type leftover struct {
-	peer     *peerSegmentProvider
-	playlist *hls.Response // nil unless the peer cannot have had a newer one
-	until    time.Time     // later requests do not get the playlist
+	peer      *peerSegmentProvider
+	playlists map[string]*hls.Response // by name; only if the peer cannot have had one with more segments
+	until     time.Time                // later requests do not get a playlist
 }
 
-// follow reloads the playlist as soon as the peer's open segment is complete, so that the leftover is the last one,
+// follow reloads the playlists as soon as the peer's open segment is complete, so that the leftover has the last ones,
 // however rarely players reload. lastKey is zero without video.
 func (pp *peerSegmentProvider) follow(lastFrame, lastKey time.Time) {
-	pp.mu.Lock()
-	l, end := pp.listing, pp.playlistEnd
-	pp.mu.Unlock()
-	isFollowed := end > 0 && l.open.number > 0
-	if isFollowed && l.unlisted(lastFrame, lastKey).number != end {
-		pp.request(standardName, "", nil) // at most once per playlistTTL
+	for _, name := range [...]string{standardName, lowLatencyName} {
+		pp.mu.Lock()
+		l, end := pp.listing, pp.playlists[name].end
+		pp.mu.Unlock()
+		isKnown := end > 0 && l.open.number > 0
+		if isKnown && l.unlisted(lastFrame, lastKey).number != end {
+			pp.request(name, "", nil) // at most once per playlistTTL
+		}
 	}
 }
 
-// notePlaylist keeps a playlist that ends before the given segment. If that has advanced, it fetches its last segment,
-// which players are about to request.
-func (pp *peerSegmentProvider) notePlaylist(a *hls.Response, end int64) {
+// notePlaylist keeps a playlist. If that has advanced, it fetches its last segment, which players are about to request.
+func (pp *peerSegmentProvider) notePlaylist(name string, p lastPlaylist) {
 	pp.mu.Lock()
-	hasAdvanced := end == pp.playlistEnd+1
-	pp.playlist, pp.playlistEnd = a, end
+	hasAdvanced := p.end == pp.playlists[name].end+1
+	pp.playlists[name] = p
 	pp.mu.Unlock()
-	text := bytes.TrimSpace(a.Pieces[0])
-	uri, _, _ := bytes.Cut(text[bytes.LastIndexByte(text, '\n')+1:], []byte("?"))
-	if hasAdvanced && bytes.HasPrefix(uri, []byte(hls.Prefix)) {
-		pp.request("/"+string(uri), "", nil)
+	text := p.Pieces[0]
+	line := text[bytes.LastIndex(text, []byte("\n"+hls.Prefix))+1:]
+	if end := bytes.IndexAny(line, "?\n"); hasAdvanced && end > 0 && bytes.HasPrefix(line, []byte(hls.Prefix)) {
+		pp.request("/"+string(line[:end]), "", nil)
 	}
 }
 
@@ -51,9 +64,12 @@ func (pp *peerSegmentProvider) notePlaylist(a *hls.Response, end int64) {
 func (o *feedOutput) keepLeftover(peer *peerSegmentProvider) {
 	peer.mu.Lock()
 	defer peer.mu.Unlock()
-	l := &leftover{peer: peer, until: peer.listing.start.Add(time.Duration(peer.state.Segment) * time.Second)}
-	if o.unlisted.number > 0 && o.unlisted.number == peer.playlistEnd {
-		l.playlist = peer.playlist
+	until := peer.listing.start.Add(time.Duration(peer.state.Segment) * time.Second)
+	l := &leftover{peer: peer, playlists: map[string]*hls.Response{}, until: until}
+	for name, p := range peer.playlists {
+		if p.end > 0 && p.end == o.unlisted.number {
+			l.playlists[name] = p.Response
+		}
 	}
 	o.leftover.Store(l)
 }
@@ -66,14 +82,14 @@ func (o *feedOutput) leftoverFile(name string, query url.Values, began time.Time
 		return nil
 	case !isPlaylist(name):
 		return l.peer.cachedFile(name)
-	case name != standardName || query.Has("_HLS_msn") || !began.Before(l.until):
+	case l.playlists[name] == nil || query.Has("_HLS_msn") || !began.Before(l.until):
 		return nil
 	}
 	m := o.current.Load()
 	if (m != nil && hasPlaylist(*m)) || !o.isStillFailed(l.peer) { // the player may have had a newer one
 		return nil
 	}
-	return l.playlist
+	return l.playlists[name]
 }
 
 // isStillFailed reports whether a packager has failed, and no stand-in is known to have taken its place. The old

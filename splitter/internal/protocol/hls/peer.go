@@ -41,12 +41,11 @@ type peerSegmentProvider struct {
 	reading       atomic.Int64 // bytes reserved for the responses that are being read
 	isUnreachable atomic.Bool  // the last request has got no response
 
-	mu          sync.Mutex
-	state       hls.PlaylistContinuity
-	listing     listing
-	playlist    *hls.Response            // the last hls.StandardPlaylist
-	playlistEnd int64                    // the number of the segment that it does not list yet, or 0
-	responses   map[string]*peerResponse // by name and query
+	mu        sync.Mutex
+	state     hls.PlaylistContinuity
+	listing   listing
+	playlists map[string]lastPlaylist  // by name; see isFollowed
+	responses map[string]*peerResponse // by name and query
 }
 
 // A peerResponse is a pending or cached response from the packaging edge.
@@ -95,7 +94,7 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 	return &peerSegmentProvider{
 		peer: edge, client: o.feed.Edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop,
 		requests: &o.requests, state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
-		unlisted: o.unlisted, listing: listing{seen: o.seen},
+		unlisted: o.unlisted, listing: listing{seen: o.seen}, playlists: map[string]lastPlaylist{},
 	}
 }
 
@@ -244,8 +243,8 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	a := &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
 	}
-	if name == standardName {
-		pp.notePlaylist(a, open.number)
+	if isFollowed(name) {
+		pp.notePlaylist(name, lastPlaylist{a, open.number})
 	}
 	return a, nil
 }

@@ -176,28 +176,36 @@ func TestStandInRepeatsNoAudio(t *testing.T) {
 }
 
 func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o, e := newPeerOfPackager(t)
-		playAll(460, 475, o, e.out)
-		get := func(name string) string {
-			a, err := o.respond(t.Context(), name, nil)
-			proxytest.Must(t, err)
-			return string(bytes.Join(a.Pieces, nil))
-		}
-		last := get(standardName)
-		name := "/" + last[strings.LastIndex(last, hls.Prefix):len(last)-1]
-		segment := get(name)
-		e.hasFailed.Store(true)
-		o.feed.Flow.SourceLost()
-		playAll(475, 490, o)
-		if get(standardName) != last || get(name) != segment {
-			t.Error("a player that reloads late misses the last segment")
-		}
-		playAll(490, 650, o)
-		if strings.Contains(get(standardName), name[1:]) {
-			t.Error("the old playlist is still served")
-		}
-	})
+	f := func(playlist string) {
+		synctest.Test(t, func(t *testing.T) {
+			o, e := newPeerOfPackager(t)
+			get := func(from *feedOutput, name string) string {
+				a, err := from.respond(t.Context(), name, nil)
+				proxytest.Must(t, err)
+				return string(bytes.Join(a.Pieces, nil))
+			}
+			lastSegment := func(from *feedOutput) string {
+				text := get(from, playlist)
+				name, _, _ := strings.Cut(text[strings.LastIndex(text, "\n"+hls.Prefix)+1:], "\n")
+				return "/" + name
+			}
+			known := lastSegment(o)
+			playAll(460, 575, o, e.out)
+			last := lastSegment(e.out)
+			e.hasFailed.Store(true)
+			o.feed.Flow.SourceLost()
+			playAll(575, 590, o)
+			if last == known || lastSegment(o) != last || get(o, last) != get(e.out, last) {
+				t.Errorf("%s: a player that reloads late misses the last segment", playlist)
+			}
+			playAll(590, 750, o)
+			if strings.Contains(get(o, playlist), last[1:]) {
+				t.Errorf("%s: the old playlist is still served", playlist)
+			}
+		})
+	}
+	f(standardName)
+	f(lowLatencyName)
 }
 
 func TestOldProcessServesTheLastPlaylistOfAFailedPackager(t *testing.T) {
@@ -293,7 +301,7 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 		peer := (*o.current.Load()).(*peerSegmentProvider)
 		peer.mu.Lock()
 		defer peer.mu.Unlock()
-		peer.playlistEnd = 0 // stops follow
+		clear(peer.playlists) // stops follow
 		peer.listing.start, peer.listing.due = peer.listing.start.Add(-gridInterval), peer.listing.due.Add(-gridInterval)
 	}, false)
 }
@@ -316,6 +324,28 @@ func TestPackagerKeepsItsPlaylistAfterAPause(t *testing.T) {
 			t.Error("the packager gets a second window, and has to start a third playlist")
 		}
 	})
+}
+
+// A packager that returns has the frames that its stand-in has missed.
+func TestStandInKeepsThePullOnlyOnceItHasAPlaylist(t *testing.T) {
+	f := func(frames int, wantsYield bool) {
+		synctest.Test(t, func(t *testing.T) {
+			e := &packagingEdge{}
+			e.Upstream = proxytest.Env(t).Upstream
+			e.hasFailed.Store(true)
+			o := newRadio(t, e, 0)
+			kind := &live.OutputKind[*feedOutput]{New: func(*live.Feed) *feedOutput { return o }}
+			_, err := kind.Of(o.feed).ensureBackend()
+			proxytest.Must(t, err)
+			playAll(0, frames, o)
+			e.hasFailed.Store(false)
+			if _, yields := o.feed.PreferredHolder(); yields != wantsYield {
+				t.Errorf("after %d frames, the other edge gets the stream back: %t", frames, yields)
+			}
+		})
+	}
+	f(100, true)
+	f(250, false)
 }
 
 func TestResumedPackagerReadsGossipBeforeItTakesWindows(t *testing.T) {
