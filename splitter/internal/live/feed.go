@@ -57,6 +57,7 @@ type Feed struct {
 	isAwaited   atomic.Bool   // likewise
 	isSilent    atomic.Bool   // see SetSilent
 	ladder      atomic.Pointer[Ladder]
+	peerHistory atomic.Pointer[flow.Reader]   // see TakePeerHistory
 	demand      [len(extraKinds)]atomic.Int32 // see UseTracks
 	variants    [MaxRenditions]atomic.Int32   // see UseVariant
 	substituted atomic.Bool                   // see SetSubstituted
@@ -230,6 +231,7 @@ func (f *Feed) MarkUp(from Origin) {
 
 // MarkAway records that the feed has lost its source. Its viewers stay connected.
 func (f *Feed) MarkAway() {
+	f.keepPeerHistory()
 	f.Flow.SourceLost()
 	f.mu.Lock()
 	f.setState(Away, Origin{IsPeer: f.origin.IsPeer, IsInput: f.origin.IsInput})

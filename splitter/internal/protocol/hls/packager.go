@@ -105,6 +105,7 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 		opt.ShortStart = opt.ShortStart || src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
 		if opt.ReplacesOpen {
+			o.recoverHistory()
 			sink = c.continueAt(o.unlisted.start, packager)
 		} else {
 			packager.StartAt(o.startAt)

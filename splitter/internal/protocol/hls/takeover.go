@@ -263,6 +263,17 @@ func (h *keptHistory) take(f *flow.Flow) flow.Reader {
 	return r
 }
 
+// recoverHistory gives o.history the position that the feed has kept, if the output has had no player to keep one for.
+// o.mu must be held.
+func (o *feedOutput) recoverHistory() {
+	if o.history.flow != nil || o.member.Stage.Flow != o.feed.Flow { // MPEG-TS is demuxed only on demand
+		return
+	}
+	if r := o.feed.TakePeerHistory(); r != nil {
+		o.history = keptHistory{o.feed.Flow, *r}
+	}
+}
+
 // keepHistory advances o.history while another edge packages the feed, and releases it once no takeover can need it.
 // o.mu must be held.
 func (o *feedOutput) keepHistory(now time.Time) {

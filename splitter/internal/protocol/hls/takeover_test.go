@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -138,6 +139,42 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 			t.Errorf("the playlist starts at frame %d, and the old one ends at %d", first, listed)
 		}
 	})
+}
+
+// The stand-in's own viewers use other protocols, so its output starts with the first request of a third edge.
+func TestStandInWithoutPlayersHasTheOpenSegment(t *testing.T) {
+	f := func(name string, requestAt int, wantsOpen bool) {
+		synctest.Test(t, func(t *testing.T) {
+			e := &packagingEdge{}
+			e.Upstream = proxytest.Env(t).Upstream
+			e.out = newRadio(t, nil, 0)
+			o := newRadio(t, e, 0)
+			o.feed.MarkUp(live.Origin{Name: "b", IsPeer: true})
+			_, err := e.out.ensureBackend()
+			proxytest.Must(t, err)
+			playAll(0, 460, o, e.out)
+			_, listed := frameRange(t, e.out)
+			open := muxerOf(e.out).OpenSegment()
+			e.hasFailed.Store(true)
+			o.feed.MarkAway()
+			o.feed.MarkUp(live.Origin{Name: "radio"})
+			playAll(460, requestAt, o)
+
+			h := newPeerRequest(t.Context(), &url.URL{}, e.out.continuity()).Header
+			h.Set(cutoffHeader, time.Since(open.OpenedAt).String())
+			h.Set(unlistedHeader, position{open.Number, open.Start}.String())
+			o.adoptContinuity(h)
+			_, err = o.ensureBackend()
+			proxytest.Must(t, err)
+			playAll(requestAt, requestAt+200, o)
+			first, _ := frameRange(t, o)
+			if hasOpen := first < listed+10; hasOpen != wantsOpen || first < listed-5 {
+				t.Errorf("%s: the playlist starts at frame %d, and the old one ends at %d", name, first, listed)
+			}
+		})
+	}
+	f("a player is waiting", 465, true)
+	f("the history has been freed", 620, false)
 }
 
 // In MPEG-TS, audio is often ahead of the video, so a segment ends with audio from after the next keyframe.
