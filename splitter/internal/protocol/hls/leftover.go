@@ -38,24 +38,31 @@ type leftover struct {
 func (pp *peerSegmentProvider) follow(lastFrame, lastKey time.Time) {
 	for _, name := range [...]string{standardName, lowLatencyName} {
 		pp.mu.Lock()
-		l, end := pp.listing, pp.playlists[name].end
+		l, end, isWanted := pp.listing, pp.playlists[name].end, pp.hasSegmentPlayers()
 		pp.mu.Unlock()
 		isKnown := end > 0 && l.open.number > 0
-		if isKnown && l.unlisted(lastFrame, lastKey).number != end {
+		if isWanted && isKnown && l.stillOpen(lastFrame, lastKey).number != end {
 			pp.request(name, "", nil) // at most once per playlistTTL
 		}
 	}
 }
 
+// hasSegmentPlayers reports whether this edge's players may load whole segments. Low-latency players do so only when
+// they start. pp.mu must be held.
+func (pp *peerSegmentProvider) hasSegmentPlayers() bool {
+	target := time.Duration(pp.state.Segment) * time.Second
+	return !pp.listing.hasParts || time.Since(pp.lastSegment.Load()) < 2*target
+}
+
 // notePlaylist keeps a playlist. If that has advanced, it fetches its last segment, which players are about to request.
 func (pp *peerSegmentProvider) notePlaylist(name string, p lastPlaylist) {
 	pp.mu.Lock()
-	hasAdvanced := p.end == pp.playlists[name].end+1
+	isWanted := p.end == pp.playlists[name].end+1 && pp.hasSegmentPlayers()
 	pp.playlists[name] = p
 	pp.mu.Unlock()
 	text := p.Pieces[0]
 	line := text[bytes.LastIndex(text, []byte("\n"+hls.Prefix))+1:]
-	if end := bytes.IndexAny(line, "?\n"); hasAdvanced && end > 0 && bytes.HasPrefix(line, []byte(hls.Prefix)) {
+	if end := bytes.IndexAny(line, "?\n"); isWanted && end > 0 && bytes.HasPrefix(line, []byte(hls.Prefix)) {
 		pp.request("/"+string(line[:end]), "", nil)
 	}
 }
@@ -66,8 +73,9 @@ func (o *feedOutput) keepLeftover(peer *peerSegmentProvider) {
 	defer peer.mu.Unlock()
 	until := peer.listing.start.Add(time.Duration(peer.state.Segment) * time.Second)
 	l := &leftover{peer: peer, playlists: map[string]*hls.Response{}, until: until}
+	open := peer.listing.stillOpen(o.lastFlush, o.lastKey)
 	for name, p := range peer.playlists {
-		if p.end > 0 && p.end == o.unlisted.number {
+		if p.end > 0 && p.end == open.number {
 			l.playlists[name] = p.Response
 		}
 	}

@@ -18,6 +18,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
+	"weir/proxy/moment"
 	"weir/proxy/outcome"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
@@ -40,6 +41,7 @@ type peerSegmentProvider struct {
 
 	reading       atomic.Int64 // bytes reserved for the responses that are being read
 	isUnreachable atomic.Bool  // the last request has got no response
+	lastSegment   moment.Time  // a player's last request for a file that is neither a playlist nor a part
 
 	mu        sync.Mutex
 	state     hls.PlaylistContinuity
@@ -121,6 +123,9 @@ func (pp *peerSegmentProvider) lastListing() listing {
 }
 
 func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+	if !isPlaylist(name) && !isPart(name) {
+		pp.lastSegment.Store(time.Now())
+	}
 	desc := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
 		if v := query.Get(directive); v != "" && strings.HasSuffix(name, ".m3u8") {

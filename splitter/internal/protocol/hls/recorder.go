@@ -76,7 +76,7 @@ func (o *feedOutput) needsBackend() bool {
 	if edge != "" {
 		o.isDoneWithOld = true
 	}
-	if edge != "" && o.peerListing().start.IsZero() { // otherwise cutOffBackend knows better
+	if edge != "" && !o.peerListing().endsAtSegment() { // otherwise cutOffBackend knows better
 		o.advanceCutoff(now.Add(recordInterval)) // that edge may record until the next call
 	}
 	return edge == "" && o.current.Load() == nil && now.After(o.successorUntil)

@@ -25,9 +25,10 @@ import (
 
 const (
 	// openHeader, in a response to a peer, has the ages of the two times of hls.OpenSegment as Go durations, and then its
-	// position. It is left out while players load parts, since they have nearly all frames. Older edges neither send
-	// nor read it.
+	// position. Older edges neither send nor read it.
 	openHeader = "Weir-Open-Segment"
+	// partsHeader accompanies openHeader while players load parts. They have nearly all frames of the open segment.
+	partsHeader = "Weir-Parts"
 	// unlistedHeader, in a request, has the sender's handoverState.unlisted. Older edges ignore it.
 	unlistedHeader = "Weir-Unlisted"
 	// seenHeader has the sender's handoverState.seen. Unlike the number in continuityHeader, it is never that of a
@@ -76,10 +77,11 @@ type listing struct {
 	seen         int64     // see handoverState
 	start, due   time.Time // see hls.OpenSegment; zero if unknown
 	open         position
+	hasParts     bool // see partsHeader
 }
 
 func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
-	*l = listing{hasResponded: true, seen: max(l.seen, state.Number)}
+	*l = listing{hasResponded: true, seen: max(l.seen, state.Number), hasParts: h.Get(partsHeader) != ""}
 	first, rest, _ := strings.Cut(h.Get(openHeader), " ")
 	second, rest, _ := strings.Cut(rest, " ")
 	start, err := time.ParseDuration(first)
@@ -92,13 +94,21 @@ func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.T
 	}
 }
 
-// end returns the cutoff for the edge's stand-in: a time just before the first keyframe that the edge cannot have
-// listed. It has had frames until lastFrame, and may have completed more segments since its last response. lastKey is
-// zero without video.
-func (l listing) end(lastFrame, lastKey time.Time) time.Time {
-	if l.start.IsZero() {
-		return lastFrame
+// endsAtSegment reports whether the media that players have had is known to end with a whole segment.
+func (l listing) endsAtSegment() bool { return !l.start.IsZero() && !l.hasParts }
+
+// end returns the cutoff for the edge's stand-in, and the position there if that is known. The edge has had frames
+// until lastFrame. lastKey is zero without video.
+func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted position) {
+	if !l.endsAtSegment() {
+		return lastFrame, position{}
 	}
+	return l.endOfSegments(lastFrame, lastKey), l.stillOpen(lastFrame, lastKey)
+}
+
+// endOfSegments returns a time just before the first keyframe that the edge cannot have listed in a segment. It may
+// have completed more segments since its last response.
+func (l listing) endOfSegments(lastFrame, lastKey time.Time) time.Time {
 	margin := keyframeMargin
 	if lastKey.IsZero() { // a segment can start at any frame
 		lastKey, margin = lastFrame, 0
@@ -113,9 +123,9 @@ func (l listing) end(lastFrame, lastKey time.Time) time.Time {
 	return end.Add(-margin)
 }
 
-// unlisted returns the position of the open segment if the edge cannot have completed it; see end.
-func (l listing) unlisted(lastFrame, lastKey time.Time) position {
-	if l.end(lastFrame, lastKey).After(l.start) {
+// stillOpen returns the position of the open segment if the edge cannot have completed it; see end.
+func (l listing) stillOpen(lastFrame, lastKey time.Time) position {
+	if l.start.IsZero() || l.endOfSegments(lastFrame, lastKey).After(l.start) {
 		return position{}
 	}
 	return l.open
@@ -131,15 +141,19 @@ func parseSeen(h http.Header) int64 {
 
 func isPart(name string) bool { return strings.Contains(name, "_part") }
 
-// describeOpenSegment sets openHeader. Of a ladder, it describes the first video rendition that delivers.
+// describeOpenSegment sets openHeader and partsHeader. Of a ladder, it describes the first video rendition that
+// delivers.
 func (o *feedOutput) describeOpenSegment(h http.Header) {
 	m := o.current.Load()
-	if m == nil || time.Since(o.lastPart.Load()) < partTTL {
+	if m == nil {
 		return
 	}
 	local, ok := (*m).(localProvider)
 	if !ok {
 		return
+	}
+	if time.Since(o.lastPart.Load()) < partTTL {
+		h.Set(partsHeader, "1")
 	}
 	for _, muxer := range local.muxers() {
 		if open := muxer.OpenSegment(); !open.OpenedAt.IsZero() && muxer.Name() != hls.AudioMember {
@@ -186,8 +200,9 @@ func (o *feedOutput) cutOffBackend() {
 	l := o.peerListing()
 	hasServed := l.hasResponded || ((*m).edge() == "" && !isStarting(*m))
 	if hasServed || !o.hasWaitingPlayers(time.Now()) { // otherwise the cutoff of its predecessor holds
-		o.advanceCutoff(l.end(o.lastFlush, o.lastKey))
-		o.unlisted = l.unlisted(o.lastFlush, o.lastKey)
+		cutoff, unlisted := l.end(o.lastFlush, o.lastKey)
+		o.advanceCutoff(cutoff)
+		o.unlisted = unlisted
 	}
 	if l.hasResponded {
 		o.keepLeftover((*m).(*peerSegmentProvider))
@@ -278,7 +293,7 @@ func (o *feedOutput) recoverHistory() {
 // o.mu must be held.
 func (o *feedOutput) keepHistory(now time.Time) {
 	switch {
-	case !o.peerListing().start.IsZero() && o.feed.State() == live.Up && o.feed.Ladder() == nil:
+	case o.peerListing().endsAtSegment() && o.feed.State() == live.Up && o.feed.Ladder() == nil:
 		o.history.release()
 		src := o.member.Stage.Flow
 		o.history = keptHistory{src, src.NewHistoryReader()}

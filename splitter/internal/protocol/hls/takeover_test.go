@@ -36,7 +36,8 @@ func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
 		t.Helper()
 		var l listing
 		l.update(http.Header{openHeader: {header}}, hls.PlaylistContinuity{}, zero)
-		if got := l.end(zero.Add(lastFrame), zero.Add(lastKey)).Sub(zero); got != want {
+		cutoff, _ := l.end(zero.Add(lastFrame), zero.Add(lastKey))
+		if got := cutoff.Sub(zero); got != want {
 			t.Errorf("%s: cutoff at %v, want %v", name, got, want)
 		}
 	}
@@ -46,7 +47,7 @@ func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
 	f("so has the next", "0s -1.5s", 4100*ms, 4000*ms, 4000*ms-keyframeMargin)
 	f("a GOP of 1.5 s", "0s -1s", 1900*ms, 1500*ms, 1500*ms-keyframeMargin)
 	f("a GOP of 5 s", "0s -1s", 4900*ms, 0, -keyframeMargin)
-	f("an older edge, or players of parts", "", 1400*ms, 1000*ms, 1400*ms)
+	f("an older edge", "", 1400*ms, 1000*ms, 1400*ms)
 	f("an invalid header", "0s x", 1400*ms, 1000*ms, 1400*ms)
 }
 
@@ -212,37 +213,73 @@ func TestStandInRepeatsNoAudio(t *testing.T) {
 	}
 }
 
+func textOf(t *testing.T, o *feedOutput, name string) string {
+	a, err := o.respond(t.Context(), name, nil)
+	proxytest.Must(t, err)
+	return string(bytes.Join(a.Pieces, nil))
+}
+
+// lastSegmentOf reloads a playlist, and returns the name of its last segment.
+func lastSegmentOf(t *testing.T, o *feedOutput, playlist string) string {
+	text := textOf(t, o, playlist)
+	name, _, _ := strings.Cut(text[strings.LastIndex(text, "\n"+hls.Prefix)+1:], "\n")
+	return "/" + name
+}
+
+// loadPart requests the newest part, like a low-latency player.
+func loadPart(t *testing.T, o *feedOutput) {
+	text := textOf(t, o, lowLatencyName)
+	_, rest, _ := strings.Cut(text[strings.LastIndex(text, "#EXT-X-PART:"):], `URI="`)
+	name, _, _ := strings.Cut(rest, `"`)
+	textOf(t, o, "/"+name)
+}
+
 func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
-	f := func(playlist string) {
+	f := func(playlist string, othersLoadParts bool) {
 		synctest.Test(t, func(t *testing.T) {
 			o, e := newPeerOfPackager(t)
-			get := func(from *feedOutput, name string) string {
-				a, err := from.respond(t.Context(), name, nil)
-				proxytest.Must(t, err)
-				return string(bytes.Join(a.Pieces, nil))
+			if othersLoadParts {
+				loadPart(t, e.out)
 			}
-			lastSegment := func(from *feedOutput) string {
-				text := get(from, playlist)
-				name, _, _ := strings.Cut(text[strings.LastIndex(text, "\n"+hls.Prefix)+1:], "\n")
-				return "/" + name
-			}
-			known := lastSegment(o)
+			known := lastSegmentOf(t, o, playlist)
+			textOf(t, o, known)
 			playAll(460, 575, o, e.out)
-			last := lastSegment(e.out)
+			last := lastSegmentOf(t, e.out, playlist)
 			e.hasFailed.Store(true)
 			o.feed.Flow.SourceLost()
 			playAll(575, 590, o)
-			if last == known || lastSegment(o) != last || get(o, last) != get(e.out, last) {
-				t.Errorf("%s: a player that reloads late misses the last segment", playlist)
+			isListed := last != known && lastSegmentOf(t, o, playlist) == last
+			if !isListed || textOf(t, o, last) != textOf(t, e.out, last) {
+				t.Errorf("%s, parts %t: a player that reloads late misses the last segment", playlist, othersLoadParts)
 			}
 			playAll(590, 750, o)
-			if strings.Contains(get(o, playlist), last[1:]) {
-				t.Errorf("%s: the old playlist is still served", playlist)
+			if strings.Contains(textOf(t, o, playlist), last[1:]) {
+				t.Errorf("%s, parts %t: the old playlist is still served", playlist, othersLoadParts)
+			}
+			if first, _ := frameRange(t, o); (first >= 574) != othersLoadParts {
+				t.Errorf("%s, parts %t: the new playlist starts at frame %d", playlist, othersLoadParts, first)
 			}
 		})
 	}
-	f(standardName)
-	f(lowLatencyName)
+	f(standardName, false)
+	f(lowLatencyName, false)
+	f(standardName, true)
+	f(lowLatencyName, true)
+}
+
+// Fetching the segments too would double the traffic between edges.
+func TestEdgeWithOnlyLowLatencyPlayersFetchesNoSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		peer := (*o.current.Load()).(*peerSegmentProvider)
+		for n := 460; n < 800; n += 20 {
+			loadPart(t, o)
+			playAll(n, n+20, o, e.out)
+		}
+		if name := lastSegmentOf(t, o, lowLatencyName); peer.cachedFile(name) != nil {
+			t.Errorf("the edge has fetched %s", name)
+		}
+	})
 }
 
 func TestOldProcessServesTheLastPlaylistOfAFailedPackager(t *testing.T) {
