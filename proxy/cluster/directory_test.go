@@ -3,6 +3,7 @@ package cluster
 import (
 	"bytes"
 	"fmt"
+	"net/http"
 	"slices"
 	"testing"
 	"time"
@@ -54,6 +55,33 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 	c.waitForHolders("/cam", "b=7")
 	if !c.LastDeparture().After(before) {
 		t.Error("the departure has no time")
+	}
+}
+
+// The stand-in of a crashed edge would otherwise hand its streams to the new process, which has none of them.
+func TestRestartedEdgeDoesNotInheritAnnouncements(t *testing.T) {
+	t.Parallel()
+	a, tuning := startDirectoryNode(t, "a"), fastTuning()
+	tuning.gossipInterval = time.Hour // b reads no records by itself
+	keys := Options{KeyFile: keyFile(t, 'a')}
+	n := nodeConfig{name: "b", join: []*testNode{a.node}, options: keys, tuning: tuning}.build(t)
+	b := directoryNode{n.Upstream(new(proxytest.Upstream)).(*Upstream), n.run()}
+	a.Announce("/cam", 7)
+	proxytest.WaitFor(t, "b has the announcement", func() bool {
+		b.directory.readRecords(time.Now())
+		return len(b.Holders("/cam")) == 1
+	})
+	first := b.peerNamed(a.Self())
+	b.updateExclusion(first, http.StatusOK)
+	if len(b.AllHolders("/cam")) != 1 {
+		t.Error("an edge that has only stalled loses its announcements")
+	}
+	a.node.kill()
+	startDirectoryNode(t, "a", b.node)
+	proxytest.WaitFor(t, "a has restarted", func() bool { return b.Epoch(a.Self()) != first.Epoch })
+	b.updateExclusion(first, http.StatusOK)
+	if all := b.AllHolders("/cam"); len(all) > 0 {
+		t.Errorf("holders: %v", all)
 	}
 }
 

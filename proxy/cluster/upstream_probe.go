@@ -263,6 +263,9 @@ func (u *Upstream) probeExcluded() {
 
 // updateExclusion ends a peer's exclusion if its probe returned 200, and otherwise extends it.
 func (u *Upstream) updateExclusion(n *Node, code int) {
+	if code == http.StatusOK { // if a new process has responded, the announcements of the old one must not count again
+		u.directory.readRecords(time.Now())
+	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if code == http.StatusOK {
