@@ -38,7 +38,9 @@ type leftover struct {
 func (pp *peerSegmentProvider) follow(lastFrame, lastKey time.Time) {
 	for _, name := range [...]string{standardName, lowLatencyName} {
 		pp.mu.Lock()
-		l, end, isWanted := pp.listing, pp.playlists[name].end, pp.hasSegmentPlayers()
+		l := pp.listing
+		end := pp.playlists[name].end
+		isWanted := pp.hasSegmentPlayers()
 		pp.mu.Unlock()
 		isKnown := end > 0 && l.open.number > 0
 		if isWanted && isKnown && l.stillOpen(lastFrame, lastKey).number != end {
