@@ -307,7 +307,7 @@ func TestIcecastStatusWithoutIndex(t *testing.T) {
 
 // A listingGate admits everyone, and lists all streams but one.
 type listingGate struct {
-	proxytest.Gate
+	proxytest.FakeAdmitter
 	hidden string
 }
 

@@ -19,7 +19,7 @@ import (
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod/asset"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 const pastSeeks = 250 // of the 300 segments in ten minutes
@@ -64,7 +64,7 @@ func recordWindow(b *testing.B, length time.Duration) *recordedWindow {
 	})
 	proxytest.Must(b, err)
 	defer proxytest.Go(b, a.Run)()
-	film, err := asset.Open(b.Context(), vodtest.MemoryFile(vodtest.FragmentedMP4(4)))
+	film, err := asset.Open(b.Context(), splittertest.MemoryFile(splittertest.FragmentedMP4(4)))
 	proxytest.Must(b, err)
 	tracks := []timeshift.Track{{Track: media.Track{Kind: media.Video}, Key: "v", Init: film.Head.Track(0)}}
 	r := a.Record("/tv")

@@ -206,7 +206,7 @@ func BenchmarkHit(b *testing.B) {
 	l, err := New(Options{File: "-", Format: "json"}, io.Discard, zap.NewNop())
 	proxytest.Must(b, err)
 	v := proxytest.NewViewer("http", "/live/clock/segment-1234.ts", 1)
-	res := fakeHandler{}.Hit(nil)
+	res := cacheHit()
 	for name, cfg := range map[string]outcome.Config{"log=off": {}, "log=on": {Log: l.Add}} {
 		b.Run(name, func(b *testing.B) {
 			recorder, rec := outcome.New(cfg), new(outcome.Record)

@@ -70,7 +70,7 @@ func TestRefusedConnectionsHaveABudget(t *testing.T) {
 	kept[0].isClosedAfter("/")
 	f("in place of an admitted one", false, "/full")
 	kept[1].Close()
-	proxytest.Eventually(t, "the connection is released", func() bool { return d.http.refusedOpen.Load() < maxRefusedConns })
+	proxytest.WaitFor(t, "the connection is released", func() bool { return d.http.refusedOpen.Load() < maxRefusedConns })
 	f("in place of a closed one", false, "/full")
 }
 

@@ -52,7 +52,7 @@ func (s *inherited) Await(ctx context.Context, p *media.Promise) error {
 	segment := s.segment
 	for _, run := range s.original {
 		for _, f := range segment.Source.Frames(bytes.Join(run.Fragment(0, 0), nil)) {
-			segment.Track(1, segment.sourceTicks(f.DTS))
+			segment.StartTrack(1, segment.sourceTicks(f.DTS))
 			segment.Add(f.Data, int(segment.sourceTicks(f.Duration)), 0, true)
 		}
 	}

@@ -84,7 +84,7 @@ func (s *Segment) inputStart() time.Duration {
 func (s *Segment) sourceTicks(d time.Duration) int64 { return s.Source.Configs()[0].Ticks(d) }
 
 // Track sets the time of the next frame.
-func (s *Segment) Track(_ int, at int64) { s.next, s.fraction = at, 0 }
+func (s *Segment) StartTrack(_ int, at int64) { s.next, s.fraction = at, 0 }
 
 // advance moves past a frame. At 90 kHz, the duration of MPEG audio is rounded, by several samples per segment.
 func (s *Segment) advance(data []byte, ticks int) {

@@ -83,7 +83,7 @@ func TestGosrtRepairsALossAfterASlowHandshake(t *testing.T) {
 // closeGosrt closes a caller, and waits for its reader. That may be left sending an error which only Read receives.
 func closeGosrt(t *testing.T, caller gosrt.Conn) {
 	caller.Close()
-	proxytest.Eventually(t, "gosrt's reader ends", func() bool {
+	proxytest.WaitFor(t, "gosrt's reader ends", func() bool {
 		caller.Read(make([]byte, maxPayload)) //nolint:errcheck // it is closed
 		var stacks bytes.Buffer
 		proxytest.Must(t, pprof.Lookup("goroutine").WriteTo(&stacks, 1))

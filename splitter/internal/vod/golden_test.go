@@ -23,7 +23,7 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/vod/playout"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 var update = flag.Bool("update", false, "rewrite testdata/golden.txt")
@@ -124,7 +124,7 @@ func writeOutputs(t *testing.T, w io.Writer, l *Library, dir string) {
 // the muxer, and the edges of a cluster may run different versions.
 func TestGoldenOutput(t *testing.T) {
 	origin := testMedia(t)
-	origin["synthetic.mp4"] = vodtest.FragmentedMP4(5)
+	origin["synthetic.mp4"] = splittertest.FragmentedMP4(5)
 	var got bytes.Buffer
 	for _, name := range []string{
 		"progressive.mp4", "mfra.mp4", "sidx.mp4", "noindex.mp4", "single.ts", "ts.m3u8", "fmp4.m3u8",

@@ -24,7 +24,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/internal/vod/playout"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // fakeCache stands in for the cache. It serves one file per asset directory.
@@ -69,7 +69,7 @@ func (s *reuploadingCache) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // All viewers of an asset share one index, even if it was reopened after an eviction or a re-upload.
 func TestViewersShareOneIndex(t *testing.T) {
-	all := fakeCache{"one": vodtest.FragmentedMP4(8), "two": vodtest.FragmentedMP4(9)}
+	all := fakeCache{"one": splittertest.FragmentedMP4(8), "two": splittertest.FragmentedMP4(9)}
 	x := all.newLibrary(t, "")
 	x.assets.Capacity = 1
 	open := func(name string) *parsedAsset {
@@ -114,13 +114,13 @@ func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 		s.t.Errorf("track %d: sequence number %d follows %d", track, rtp.Seq(pkt), last)
 	}
 	s.seq[track] = rtp.Seq(pkt)
-	n, itemStart := vodtest.FrameNumber(rtp.Payload(pkt))
+	n, itemStart := splittertest.FrameNumber(rtp.Payload(pkt))
 	if track != 0 || !itemStart {
 		return
 	}
 	at := playout.TimeOfTimestamp(rtp.Timestamp(pkt), 90000, now)
 	_, offset := s.schedule.position(at.Add(time.Millisecond))
-	if off := offset.Seconds() - float64(n)/vodtest.VideoFrameRate; math.Abs(off) > 0.002 {
+	if off := offset.Seconds() - float64(n)/splittertest.VideoFrameRate; math.Abs(off) > 0.002 {
 		s.t.Fatalf("frame %d has a PTS of %.3f s", n, offset.Seconds())
 	}
 	if late := now.Sub(at); late > 2*time.Second || late < -200*time.Millisecond {
@@ -132,7 +132,7 @@ func (s *clockCheckingSink) Packet(track int, pkt []byte, now time.Time) {
 // A linear channel plays each frame on time, skips missing assets, and loops after the last one.
 func TestLinearChannelFollowsTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := fakeCache{"a": vodtest.FragmentedMP4(8), "b": vodtest.FragmentedMP4(13)}.newLibrary(t, "")
+		x := fakeCache{"a": splittertest.FragmentedMP4(8), "b": splittertest.FragmentedMP4(13)}.newLibrary(t, "")
 		file := filepath.Join(t.TempDir(), "one.yaml")
 		proxytest.Must(t, os.WriteFile(file, []byte("- /a\n- /none\n- /b # the second one\n"), 0o600))
 		p, err := x.linearSchedule(t.Context(), file)
@@ -143,7 +143,7 @@ func TestLinearChannelFollowsTheClock(t *testing.T) {
 		if err := p.Run(ctx, s); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("Run returned %v", err)
 		}
-		if s.frames < 50*vodtest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
+		if s.frames < 50*splittertest.VideoFrameRate || len(s.titles) < 5 || s.titles[0] == s.titles[1] {
 			t.Errorf("%d frames of %q", s.frames, s.titles)
 		}
 	})
@@ -151,7 +151,7 @@ func TestLinearChannelFollowsTheClock(t *testing.T) {
 
 // An asset that cannot be on a linear channel gets an error with the reason.
 func TestCheckSchedulable(t *testing.T) {
-	x := fakeCache{"a": vodtest.FragmentedMP4(8), "moment": vodtest.FragmentedMP4(1)}.newLibrary(t, "")
+	x := fakeCache{"a": splittertest.FragmentedMP4(8), "moment": splittertest.FragmentedMP4(1)}.newLibrary(t, "")
 	first, err := x.OpenPresentation(t.Context(), "/a")
 	proxytest.Must(t, err)
 	other := *first
@@ -193,7 +193,7 @@ func TestEquivalentAACConfigs(t *testing.T) {
 // All near-VOD channels of an asset have the same RTP timestamps at any time.
 func TestChannelsShareTheirClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := fakeCache{"a": vodtest.FragmentedMP4(40)}.newLibrary(t, "#mode=near,every=10s")
+		x := fakeCache{"a": splittertest.FragmentedMP4(40)}.newLibrary(t, "#mode=near,every=10s")
 		for _, at := range []string{"/a/near/0", "/a/near/3"} {
 			of, upstream := x.Channel(at)
 			if of != "/a" || upstream == nil {
@@ -207,7 +207,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), 45*time.Second)
 			source.Run(ctx, s) //nolint:errcheck // it ends with the context
 			cancel()
-			if s.frames < 45*vodtest.VideoFrameRate {
+			if s.frames < 45*splittertest.VideoFrameRate {
 				t.Errorf("%s: %d frames", at, s.frames)
 			}
 		}
@@ -221,7 +221,7 @@ func TestChannelsShareTheirClock(t *testing.T) {
 
 // An asset shorter than minLoopDuration has no channels.
 func TestShortAssetHasNoChannels(t *testing.T) {
-	x := fakeCache{"a": vodtest.FragmentedMP4(1)}.newLibrary(t, "#mode=near")
+	x := fakeCache{"a": splittertest.FragmentedMP4(1)}.newLibrary(t, "#mode=near")
 	if s, err := x.OpenPresentation(t.Context(), "/a"); err != nil || s.Near {
 		t.Errorf("got %+v, %v; want an on-demand presentation", s, err)
 	}
@@ -232,7 +232,7 @@ func TestShortAssetHasNoChannels(t *testing.T) {
 
 // The reason why an asset is unplayable is logged once, however often players retry.
 func TestUnplayableAssetIsLoggedOnce(t *testing.T) {
-	x := fakeCache{"a": vodtest.FragmentedMP4(4)[:500]}.newLibrary(t, "")
+	x := fakeCache{"a": splittertest.FragmentedMP4(4)[:500]}.newLibrary(t, "")
 	core, message := observer.New(zap.WarnLevel)
 	x.log = zap.New(core)
 	for range 3 {

@@ -24,7 +24,7 @@ import (
 	"weir/cmd/weir/internal/tools"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtspclient"
-	"weir/splitter/film/filmtest"
+	"weir/splitter/splittertest"
 )
 
 // A vodEdge is an edge process that serves an asset on demand at /movie and as NVOD at /near.
@@ -124,7 +124,7 @@ func TestNVODChannelsInUse(t *testing.T) {
 		t.Skip("only with -arrivals")
 	}
 	const arrivals, length, every = 100, 3 * time.Minute, 10 * time.Second
-	c := startVODEdge(t, filmtest.File(int(length.Seconds())), every)
+	c := startVODEdge(t, splittertest.FragmentedMP4(int(length.Seconds())), every)
 	ctx, cancel := context.WithTimeout(t.Context(), *arrivalDuration)
 	defer cancel()
 	var watching sync.WaitGroup

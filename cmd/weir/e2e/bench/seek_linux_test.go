@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/rtspclient"
-	"weir/splitter/film/filmtest"
+	"weir/splitter/splittertest"
 )
 
 var seekDuration = flag.Duration("seeks", 0, "TestManyViewersSeek: `duration` of the test; 0 skips it")
@@ -34,7 +34,7 @@ func TestManyViewersSeek(t *testing.T) {
 	if *seekDuration <= 0 {
 		t.Skip("only with -seeks")
 	}
-	edge := startVODEdge(t, filmtest.File(int(assetDuration.Seconds())), channelInterval)
+	edge := startVODEdge(t, splittertest.FragmentedMP4(int(assetDuration.Seconds())), channelInterval)
 	ctx, cancel := context.WithTimeout(t.Context(), *seekDuration)
 	defer cancel()
 	var playing sync.WaitGroup
@@ -176,7 +176,7 @@ func (s *seekingViewer) onPlayResponse(v *rtspclient.Client, to float64) error {
 // packet is the OnPacket callback.
 func (s *seekingViewer) packet(track int, pkt []byte) {
 	a := packetInfo{track, rtp.Seq(pkt), rtp.Timestamp(pkt), -1}
-	if n, begins := filmtest.Number(rtp.Payload(pkt)); begins {
+	if n, begins := splittertest.FrameNumber(rtp.Payload(pkt)); begins {
 		a.number = n
 	}
 	s.mu.Lock()
@@ -203,9 +203,9 @@ func (s *seekingViewer) check(a packetInfo) {
 	if int16(a.seq-at.seq[a.track]) < 0 {
 		at = &s.previous
 	}
-	rate, is := 90000.0, float64(a.number)/filmtest.Pictures
+	rate, is := 90000.0, float64(a.number)/splittertest.VideoFrameRate
 	if a.track == 1 {
-		rate, is = 48000, float64(a.number)/filmtest.Sounds-0.04 // the first video frame's PTS is 40 ms after its DTS
+		rate, is = 48000, float64(a.number)/splittertest.AudioFrameRate-0.04 // the first video frame's PTS is 40 ms after its DTS
 	}
 	after := float64(int32(a.timestamp-at.timestamp[a.track])) / rate
 	shown := at.from + after

@@ -48,19 +48,19 @@ func CacheBytes(c cache.Status) (sent, filled int64) {
 	return int64(c.BytesFromRAM + c.BytesFromDisk), int64(c.BytesFilled + c.ErrorBytes)
 }
 
-func (s *Server) listObjects(r *http.Request) (page ListPage[purge.Object], err error) {
+func (s *Server) listObjects(r *http.Request) (page ListPage[purge.CachedObjectStatus], err error) {
 	if s.part("cache") == nil {
 		return page, errNoCache
 	}
 	var list struct {
-		Objects []purge.Object
+		Objects []purge.CachedObjectStatus
 		More    bool
 	}
 	query := url.Values{"prefix": {r.URL.Query().Get("prefix")}, "limit": {strconv.Itoa(maxLimit)}}
 	if err := s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/cache/objects", query: query}, &list); err != nil {
 		return page, err
 	}
-	page, err = pageOf(r, list.Objects, func(o purge.Object) string { return o.Key + " " + o.Variant })
+	page, err = pageOf(r, list.Objects, func(o purge.CachedObjectStatus) string { return o.Key + " " + o.Variant })
 	page.Truncated = list.More
 	return page, err
 }

@@ -16,6 +16,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
 	"weir/splitter/frames"
+	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -192,8 +193,8 @@ func newDepacketizers(media []sdp.Media) (depacketize [2]func(pkt []byte, onFram
 		if !started {
 			first, started = rtp.Timestamp(pkt), true
 		}
-		if p := video.Depacketize(pkt); p != nil {
-			onFrame(string(p.Data[max(0, len(p.Data)-200):]), first+uint32(p.Shown-frames.TimelineStart))
+		if p := video.Push(pkt); p != nil {
+			onFrame(string(p.Data[max(0, len(p.Data)-200):]), first+uint32(codec.Ticks(p.PTS, video.Rate)-frames.TimelineStart))
 		}
 	}
 	depacketize[1] = func(pkt []byte, onFrame func(string, uint32)) {

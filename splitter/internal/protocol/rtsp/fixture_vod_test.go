@@ -20,7 +20,7 @@ import (
 	"weir/proxy/rtp"
 	"weir/proxy/wire"
 	"weir/splitter/internal/vod"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // A vodFixture is a server with a one-minute VOD asset at /film, and that asset's HTTP origin. It needs synctest.
@@ -55,7 +55,7 @@ func (c *vodFixture) locked(f func()) {
 	f()
 }
 
-var oneMinuteMP4 = vodtest.FragmentedMP4(60)
+var oneMinuteMP4 = splittertest.FragmentedMP4(60)
 
 func newVODFixture(t *testing.T, mode string, channels ...string) *vodFixture {
 	t.Helper()
@@ -175,14 +175,14 @@ func (p *vodPlayer) check(channel byte, pkt []byte) {
 	if int32(ts-p.last[i]) > 0 || p.last[i] == 0 {
 		p.last[i] = ts
 	}
-	n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
+	n, begins := splittertest.FrameNumber(rtp.Payload(pkt))
 	if !begins {
 		return
 	}
-	rate, each := 90000.0, float64(vodtest.VideoFrameRate)
+	rate, each := 90000.0, float64(splittertest.VideoFrameRate)
 	is := float64(n) / each
 	if i == 1 {
-		rate, each = 48000, vodtest.AudioFrameRate
+		rate, each = 48000, splittertest.AudioFrameRate
 		is = float64(n)/each - 0.04 // the first video frame has a composition offset
 	}
 	after := float64(int32(ts-p.rtpTime[i])) / rate

@@ -18,7 +18,7 @@ import (
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod/asset"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // A pastFixture is a server whose stream /film has a window of an hour, in which oneMinuteMP4 can be recorded. Its live
@@ -41,7 +41,7 @@ func newPastFixture(t *testing.T, age time.Duration, gate proxy.Admitter) *pastF
 	proxytest.Go(t, archive.Run)
 	c.recording = archive.Record("/film")
 	t.Cleanup(c.recording.Close)
-	c.film, err = asset.Open(t.Context(), vodtest.MemoryFile(oneMinuteMP4))
+	c.film, err = asset.Open(t.Context(), splittertest.MemoryFile(oneMinuteMP4))
 	proxytest.Must(t, err)
 	c.Server = startTestServer(t, testOptions{Archive: archive, Gate: gate})
 	c.cfg.Feeds.SetTimeshiftRules(live.TimeshiftRules{{Path: "/film", Window: time.Hour}})
@@ -50,7 +50,7 @@ func newPastFixture(t *testing.T, age time.Duration, gate proxy.Admitter) *pastF
 
 // record writes the film's segments of 4 s, except those that start at the given seconds. It waits for each to be over.
 func (c *pastFixture) record(ctx context.Context, lost ...int) {
-	const firstPTS = time.Second / vodtest.VideoFrameRate
+	const firstPTS = time.Second / splittertest.VideoFrameRate
 	tracks := []timeshift.Track{
 		{Track: media.Track{Kind: media.Video}, Key: "v", Init: c.film.Head.Track(0)},
 		{Track: media.Track{Kind: media.Audio}, Key: "a", Init: c.film.Head.Track(1)},
@@ -65,7 +65,7 @@ func (c *pastFixture) record(ctx context.Context, lost ...int) {
 			Zero: c.zero, Start: start, Duration: 4 * time.Second, IsKey: true,
 			Pack: func(offset time.Duration) (p timeshift.Packed) {
 				for i := range tracks {
-					b, err := c.film.MuxSegmentParts(ctx, vodtest.MemoryFile(oneMinuteMP4), n, i, offset-firstPTS)
+					b, err := c.film.MuxSegmentParts(ctx, splittertest.MemoryFile(oneMinuteMP4), n, i, offset-firstPTS)
 					proxytest.Must(c.t, err)
 					p.Spans, p.Content = append(p.Spans, manifest.Span{}), append(p.Content, b)
 				}
@@ -120,7 +120,7 @@ func (p *vodPlayer) frames(n int) (numbers []int) {
 		if channel != 0 {
 			continue
 		}
-		if number, ok := vodtest.FrameNumber(rtp.Payload(pkt)); ok {
+		if number, ok := splittertest.FrameNumber(rtp.Payload(pkt)); ok {
 			if step := int32(rtp.Timestamp(pkt) - last); numbers != nil && (step <= 0 || step > 3601) {
 				p.t.Errorf("frame %d is %d ticks after the previous one", number, step)
 			}
@@ -135,7 +135,7 @@ func (p *vodPlayer) wantFrames(fromTo ...float64) {
 	p.t.Helper()
 	var want []int
 	for pair := range slices.Chunk(fromTo, 2) {
-		for n := int(pair[0] * vodtest.VideoFrameRate); n < int(pair[1]*vodtest.VideoFrameRate); n++ {
+		for n := int(pair[0] * splittertest.VideoFrameRate); n < int(pair[1]*splittertest.VideoFrameRate); n++ {
 			want = append(want, n)
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // A recording at an RTSP origin supports exact pause and seek like a file. Its origin session ends after the last
@@ -112,17 +112,17 @@ func TestRecordingChannelLoops(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, timestamp := -1, uint32(0)
-		for frameCount := 0; frameCount < 130*vodtest.VideoFrameRate; {
+		for frameCount := 0; frameCount < 130*splittertest.VideoFrameRate; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
+			n, begins := splittertest.FrameNumber(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}
 			if step := rtp.Timestamp(pkt) - timestamp; last >= 0 &&
-				(n != (last+1)%(60*vodtest.VideoFrameRate) || step < 3590 || step > 3610) {
+				(n != (last+1)%(60*splittertest.VideoFrameRate) || step < 3590 || step > 3610) {
 				t.Fatalf("frame %d follows frame %d, %d ticks later", n, last, step)
 			}
 			last, timestamp = n, rtp.Timestamp(pkt)
@@ -153,12 +153,12 @@ func TestShortRecordingChannelLoops(t *testing.T) {
 		p := c.connect(t, "/film/near/0", "")
 		p.WatchBoth()
 		last, timestamp, longest := -1, uint32(0), uint32(0)
-		for frameCount := 0; frameCount < 130*vodtest.VideoFrameRate; {
+		for frameCount := 0; frameCount < 130*splittertest.VideoFrameRate; {
 			ch, pkt := p.Frame()
 			if ch != 0 {
 				continue
 			}
-			n, begins := vodtest.FrameNumber(rtp.Payload(pkt))
+			n, begins := splittertest.FrameNumber(rtp.Payload(pkt))
 			if !begins {
 				continue
 			}

@@ -114,7 +114,7 @@ func addFragment(to *segmentaudio.Segment, fragment []byte, delay time.Duration)
 	if err != nil {
 		return err
 	}
-	to.Track(1, tracks[0].DTS+to.Source.Configs()[0].Ticks(delay))
+	to.StartTrack(1, tracks[0].DTS+to.Source.Configs()[0].Ticks(delay))
 	for _, s := range tracks[0].Samples {
 		data, err := s.Slice(fragment, 0)
 		if err != nil {

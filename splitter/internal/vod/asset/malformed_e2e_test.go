@@ -112,7 +112,7 @@ func TestSingleKeyframe(t *testing.T) {
 // silenceCounter is a SampleSink that counts inserted frames of mono AAC.
 type silenceCounter int
 
-func (*silenceCounter) Track(int, int64) {}
+func (*silenceCounter) StartTrack(int, int64) {}
 
 func (c *silenceCounter) Add(data []byte, _, _ int, _ bool) {
 	if len(data) < 5 {

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // memoryFile is a File in memory.
@@ -66,7 +66,7 @@ func (w *sparseFragments) Range(_ context.Context, from, to int64) ([]byte, erro
 
 // A large file with many fragments and no index is refused after a few reads.
 func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
-	b := vodtest.FragmentedMP4(1)
+	b := splittertest.FragmentedMP4(1)
 	moof, mdat := bytes.Index(b, []byte("moof"))-4, bytes.Index(b, []byte("mdat"))-4
 	w := &sparseFragments{head: b[:moof], fragment: b[moof:], stride: 20 << 20, count: 1000}
 	binary.BigEndian.PutUint32(b[mdat:], uint32(w.stride)-uint32(mdat-moof))
@@ -79,7 +79,7 @@ func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 
 // A few bytes of trun boxes can declare any number of samples. The segment is refused before they are allocated.
 func TestSegmentSampleLimit(t *testing.T) {
-	file := vodtest.FragmentedMP4(1)
+	file := splittertest.FragmentedMP4(1)
 	a, err := Open(t.Context(), memoryFile(file))
 	proxytest.Must(t, err)
 	trun := []byte("\x00\x00\x00\x10trun\x00\x00\x00\x00\x00\x00\x04\x00") // 1024 samples with default values

@@ -44,7 +44,7 @@ type timelineCheck struct {
 	durations map[int]int // counts the audio frames
 }
 
-func (c *timelineCheck) Track(number int, at int64) {
+func (c *timelineCheck) StartTrack(number int, at int64) {
 	c.track, c.isFirst = number-1, true
 	if end := c.ends[c.track]; at < 0 || end > 0 && end != at {
 		c.t.Errorf("track %d ends at %d, and continues at %d", number, end, at)

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // A TS file with 188- or 192-byte packets yields the packets of its source, and is opened with two reads.
@@ -79,8 +79,8 @@ func TestMalformedTS(t *testing.T) {
 func TestSeekInLongTS(t *testing.T) {
 	t.Parallel()
 	f := func(name string, maxReads int, clock func(n int) int64) {
-		file := func() *vodtest.TSFile {
-			return &vodtest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int {
+		file := func() *splittertest.TSFile {
+			return &splittertest.TSFile{Seconds: 4 * 3600, Late: 1, Clock: clock, Packets: func(n int) int {
 				return 250 + n*7919%1500 + n/1800%3*500
 			}}
 		}
@@ -105,16 +105,16 @@ func TestSeekInLongTS(t *testing.T) {
 			if want := segmentFrames(t, again, other, n); !reflect.DeepEqual(got, want) {
 				t.Errorf("%s: segment %d depends on earlier seeks", name, n)
 			}
-			first, video, audioFrames := 8*n*vodtest.VideoFrameRate, got.numbers[0], got.numbers[1]
-			if start := 8 * n * vodtest.AudioFrameRate; n > 0 && audioFrames[0] != start+2 ||
-				n < 1799 && len(audioFrames) < 8*vodtest.AudioFrameRate {
+			first, video, audioFrames := 8*n*splittertest.VideoFrameRate, got.numbers[0], got.numbers[1]
+			if start := 8 * n * splittertest.AudioFrameRate; n > 0 && audioFrames[0] != start+2 ||
+				n < 1799 && len(audioFrames) < 8*splittertest.AudioFrameRate {
 				t.Errorf("%s: segment %d has %d audio frames from %d, want %d from %d", name, n, len(audioFrames),
-					audioFrames[0], 8*vodtest.AudioFrameRate, start+2)
+					audioFrames[0], 8*splittertest.AudioFrameRate, start+2)
 			}
-			if video[0] != first || len(video) != 8*vodtest.VideoFrameRate || got.dts[0] != int64(first)*3600 ||
+			if video[0] != first || len(video) != 8*splittertest.VideoFrameRate || got.dts[0] != int64(first)*3600 ||
 				len(one.Reads)-before > 9 {
 				t.Errorf("%s: segment %d has %d frames from %d, DTS %d, after %d reads, want %d from %d", name, n,
-					len(video), video[0], got.dts[0], len(one.Reads)-before, 8*vodtest.VideoFrameRate, first)
+					len(video), video[0], got.dts[0], len(one.Reads)-before, 8*splittertest.VideoFrameRate, first)
 			}
 		}
 	}
@@ -143,7 +143,7 @@ func TestJoinedRecordings(t *testing.T) {
 				clock, packets = append(clock, n), append(packets, p.packets)
 			}
 		}
-		file := &vodtest.TSFile{Seconds: len(clock), Packets: func(n int) int { return packets[min(n, len(clock)-1)] },
+		file := &splittertest.TSFile{Seconds: len(clock), Packets: func(n int) int { return packets[min(n, len(clock)-1)] },
 			Clock: func(n int) int64 { return int64(clock[n]+1) * 90000 }}
 		asset, err := Open(t.Context(), file)
 		proxytest.Must(t, err)
@@ -155,8 +155,8 @@ func TestJoinedRecordings(t *testing.T) {
 		isWhole := func(all []int, rate int) bool {
 			return len(all) == len(clock)*rate && slices.IsSorted(all) && len(slices.Compact(all)) == len(clock)*rate
 		}
-		if asset.Duration() != time.Duration(len(clock))*time.Second || !isWhole(video, vodtest.VideoFrameRate) ||
-			!isWhole(audio, vodtest.AudioFrameRate) {
+		if asset.Duration() != time.Duration(len(clock))*time.Second || !isWhole(video, splittertest.VideoFrameRate) ||
+			!isWhole(audio, splittertest.AudioFrameRate) {
 			t.Errorf("%v: %v with %d video and %d audio frames", parts, asset.Duration(), len(video), len(audio))
 		}
 	}

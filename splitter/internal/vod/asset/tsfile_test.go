@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // frameNumbers is a SampleSink that records the numbers of vodtest frames.
@@ -22,13 +22,13 @@ type frameNumbers struct {
 	track   int
 }
 
-func (s *frameNumbers) Track(number int, at int64) {
+func (s *frameNumbers) StartTrack(number int, at int64) {
 	s.track = number - 1
 	s.dts[s.track] = at
 }
 
 func (s *frameNumbers) Add(data []byte, _, _ int, _ bool) {
-	n := vodtest.TSFrameNumber
+	n := splittertest.TSFrameNumber
 	if len(data) < 5 { // inserted silence
 		return
 	}
@@ -50,7 +50,7 @@ func segmentFrames(t *testing.T, a *Asset, from File, n int) *frameNumbers {
 // A file may have a recorder's header before its first packet, and garbage between packets.
 func TestTSWithGarbage(t *testing.T) {
 	t.Parallel()
-	whole := &vodtest.TSFile{Seconds: 4, Packets: func(int) int { return 200 },
+	whole := &splittertest.TSFile{Seconds: 4, Packets: func(int) int { return 200 },
 		Clock: func(n int) int64 { return int64(n) * 90000 }}
 	ts, err := whole.Range(t.Context(), 0, whole.Size())
 	proxytest.Must(t, err)
@@ -58,7 +58,7 @@ func TestTSWithGarbage(t *testing.T) {
 	file := memoryFile(slices.Concat(garbage, ts[:400*188], garbage[1:], ts[400*188:]))
 	asset, err := Open(t.Context(), file)
 	proxytest.Must(t, err)
-	if got := segmentFrames(t, asset, file, 0).numbers[0]; len(got) != 4*vodtest.VideoFrameRate {
+	if got := segmentFrames(t, asset, file, 0).numbers[0]; len(got) != 4*splittertest.VideoFrameRate {
 		t.Errorf("%d frames, want all", len(got))
 	}
 }
@@ -66,7 +66,7 @@ func TestTSWithGarbage(t *testing.T) {
 // A gap of minutes in a TS file is filled with the last keyframe, because players stall without video.
 func TestGapInTSFreezesVideo(t *testing.T) {
 	t.Parallel()
-	file := &vodtest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 {
+	file := &splittertest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 {
 		return int64(n+n/2005*100) * 90000
 	}}
 	asset, err := Open(t.Context(), file)
@@ -74,19 +74,19 @@ func TestGapInTSFreezesVideo(t *testing.T) {
 	f := func(n, first, count int) {
 		t.Helper()
 		got := segmentFrames(t, asset, file, n)
-		if video := got.numbers[0]; len(video) != count || video[0] != first*vodtest.VideoFrameRate {
+		if video := got.numbers[0]; len(video) != count || video[0] != first*splittertest.VideoFrameRate {
 			t.Errorf("segment %d has %d frames from %v, want %d from %d", n, len(video), video[0], count,
-				first*vodtest.VideoFrameRate)
+				first*splittertest.VideoFrameRate)
 		}
 	}
-	f(249, 1992, 8*vodtest.VideoFrameRate)
+	f(249, 1992, 8*splittertest.VideoFrameRate)
 	f(255, 2004, 1) // in the middle of the gap
-	f(264, 2012, 8*vodtest.VideoFrameRate)
+	f(264, 2012, 8*splittertest.VideoFrameRate)
 }
 
 // packagedTS presents a TSFile as an HLS playlist with two-second segments.
 type packagedTS struct {
-	*vodtest.TSFile
+	*splittertest.TSFile
 	text  string
 	reads *int
 	first int // the segment's first second
@@ -117,7 +117,7 @@ func (p *packagedTS) Beside(uri string) (File, error) {
 // broadcasters do, ends up in the segment of its video.
 func TestLongPlaylist(t *testing.T) {
 	t.Parallel()
-	file := &vodtest.TSFile{
+	file := &splittertest.TSFile{
 		Seconds: 4 * 3600, Late: 1, Packets: func(int) int { return 1000 }, Clock: func(n int) int64 {
 			return int64(n+90000) * 90000 & (1<<33 - 1)
 		},
@@ -136,14 +136,14 @@ func TestLongPlaylist(t *testing.T) {
 		t.Errorf("%d segments, %v, %d bytes, %d+%d reads; want 7200, 4h, at most 2 MiB, 3+2", len(asset.Segments),
 			asset.Duration(), asset.Weight, opened, *from.reads-opened)
 	}
-	if video := got.numbers[0]; video[0] != 10000*vodtest.VideoFrameRate || len(video) != 2*vodtest.VideoFrameRate ||
+	if video := got.numbers[0]; video[0] != 10000*splittertest.VideoFrameRate || len(video) != 2*splittertest.VideoFrameRate ||
 		got.dts[0] != int64(video[0])*3600 {
 		t.Errorf("segment 5000 has %d frames from %d, DTS %d", len(video), video[0], got.dts[0])
 	}
 	// the keyframe's PTS is 40 ms after its DTS
-	if audioFrames, first := got.numbers[1], 10000*vodtest.AudioFrameRate+2; audioFrames[0] != first ||
-		len(audioFrames) != 2*vodtest.AudioFrameRate {
+	if audioFrames, first := got.numbers[1], 10000*splittertest.AudioFrameRate+2; audioFrames[0] != first ||
+		len(audioFrames) != 2*splittertest.AudioFrameRate {
 		t.Errorf("segment 5000 has %d audio frames from %d, want %d from %d", len(audioFrames), audioFrames[0],
-			2*vodtest.AudioFrameRate, first)
+			2*splittertest.AudioFrameRate, first)
 	}
 }

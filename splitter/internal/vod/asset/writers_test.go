@@ -11,8 +11,8 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/vod/vodtest"
 	"weir/splitter/mp4"
+	"weir/splitter/splittertest"
 )
 
 func makeBox(typ string, parts ...[]byte) []byte {
@@ -61,7 +61,7 @@ type sampleList struct {
 	dts    int64
 }
 
-func (l *sampleList) Track(number int, at int64) { l.track, l.dts = number-1, at }
+func (l *sampleList) StartTrack(number int, at int64) { l.track, l.dts = number-1, at }
 
 func (l *sampleList) Add(data []byte, ticks, shift int, isKey bool) {
 	rate := float64(l.asset.Head.Configs()[l.track].ClockRate)
@@ -87,7 +87,7 @@ func readSamples(t *testing.T, name string, file []byte) *sampleList {
 // Samples with any NAL length size or with start codes become samples with four-byte lengths.
 func TestNALFraming(t *testing.T) {
 	t.Parallel()
-	tidy := vodtest.FragmentedMP4(1)
+	tidy := splittertest.FragmentedMP4(1)
 	original := readSamples(t, "tidy", tidy).asset
 	sets := original.DecoderConfig(0).Sets
 	sps := []byte("\x67\x42\xc0\x0a\xda\x18\x9b\x01\x10\x00\x00\x03\x00\x10\x00\x00\x03\x03\x20\xf1\x22\x6a")

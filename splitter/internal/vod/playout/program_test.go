@@ -15,13 +15,13 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/splitter/internal/vod/asset"
-	"weir/splitter/internal/vod/vodtest"
+	"weir/splitter/splittertest"
 )
 
 // openProgram returns a program of the given length, and a map that counts how often each segment is packetized.
 func openProgram(t *testing.T, seconds int) (r *RTPAsset, packetizedSize map[int]int) {
 	t.Helper()
-	file := vodtest.MemoryFile(vodtest.FragmentedMP4(seconds))
+	file := splittertest.MemoryFile(splittertest.FragmentedMP4(seconds))
 	f, err := asset.Open(t.Context(), file)
 	proxytest.Must(t, err)
 	packetizedSize = map[int]int{}
@@ -49,7 +49,7 @@ type recorder struct {
 }
 
 func (r *recorder) Packet(track int, pkt []byte) {
-	if n, begins := vodtest.FrameNumber(rtp.Payload(pkt)); begins {
+	if n, begins := splittertest.FrameNumber(rtp.Payload(pkt)); begins {
 		r.frames[track] = append(r.frames[track], arrival{n, time.Since(r.start), rtp.Timestamp(pkt)})
 	}
 	r.n++
@@ -78,7 +78,7 @@ func TestRunPacesEveryFrame(t *testing.T) {
 		if elapsed := time.Since(got.start); err != nil || elapsed != 20*time.Second-pts {
 			t.Errorf("Run returned after %v (%v)", elapsed, err)
 		}
-		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
+		for track, rate := range []int{splittertest.VideoFrameRate, splittertest.AudioFrameRate} {
 			if n := len(got.frames[track]); n < 15*rate-2 {
 				t.Errorf("track %d: %d frames, want %d", track, n, 15*rate)
 			}
@@ -145,7 +145,7 @@ func TestRunResumesAtNextPacket(t *testing.T) {
 			time.Sleep(time.Hour)
 			start = r.StartTime(time.Now(), offset)
 		}
-		for track, rate := range []int{vodtest.VideoFrameRate, vodtest.AudioFrameRate} {
+		for track, rate := range []int{splittertest.VideoFrameRate, splittertest.AudioFrameRate} {
 			for i, c := range got.frames[track] {
 				if c.number != i {
 					t.Fatalf("track %d: frame %d follows %d", track, c.number, i-1)
@@ -214,7 +214,7 @@ func TestRunPrefetchesInTime(t *testing.T) {
 			}
 			for _, c := range got.frames[0] {
 				if deadline := c.at - time.Duration(
-					c.number)*time.Second/vodtest.VideoFrameRate; deadline > maxAudioDelay {
+					c.number)*time.Second/splittertest.VideoFrameRate; deadline > maxAudioDelay {
 					t.Fatalf("with a load time of %v, frame %d is %v late", takes, c.number, deadline)
 				}
 			}
@@ -266,7 +266,7 @@ func TestPanicInLoaderEndsRun(t *testing.T) {
 // A corrupt timestamp in the middle of a file delays playback by maxOverhang at most.
 func TestCorruptTimestampDoesNotStallRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		file := vodtest.MemoryFile(vodtest.FragmentedMP4(12))
+		file := splittertest.MemoryFile(splittertest.FragmentedMP4(12))
 		audio := bytes.SplitAfter(file, []byte("tfdt"))[10] // of the fifth fragment, which starts a segment
 		audio[7] ^= 1                                       // adds 2^32 ticks, which is a day
 		a, err := asset.Open(t.Context(), file)

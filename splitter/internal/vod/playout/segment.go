@@ -122,8 +122,8 @@ type frameCollector struct {
 	size    int
 }
 
-// Track implements asset.SampleSink.
-func (c *frameCollector) Track(number int, at int64) {
+// StartTrack implements asset.SampleSink.
+func (c *frameCollector) StartTrack(number int, at int64) {
 	c.current, c.dts, c.maxPTS = c.tracks[number-1], at, 0
 }
 

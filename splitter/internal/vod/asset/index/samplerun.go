@@ -31,7 +31,7 @@ func (s *SampleRun) Emit(sink SampleSink, number int) {
 	if len(s.Samples) == 0 {
 		return
 	}
-	sink.Track(number, s.DTS)
+	sink.StartTrack(number, s.DTS)
 	for _, x := range s.Samples {
 		sink.Add(x.Data, x.Duration, x.PTSOffset, x.IsKey)
 	}

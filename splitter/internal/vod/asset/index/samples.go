@@ -12,8 +12,8 @@ import (
 
 // A SampleSink receives samples, one track after another.
 type SampleSink interface {
-	// Track starts the samples of a track. Tracks are numbered from 1, and at is the first DTS in ticks.
-	Track(number int, at int64)
+	// StartTrack starts the samples of a track. Tracks are numbered from 1, and at is the first DTS in ticks.
+	StartTrack(number int, at int64)
 	// Add receives a sample with its duration and its PTS minus DTS, in ticks. The data is never modified.
 	Add(data []byte, ticks, shift int, key bool)
 }
@@ -21,7 +21,7 @@ type SampleSink interface {
 // A sampleFunc is a SampleSink that needs no times.
 type sampleFunc func(data []byte, isKey bool)
 
-func (sampleFunc) Track(int, int64)                        {}
+func (sampleFunc) StartTrack(int, int64)                   {}
 func (f sampleFunc) Add(data []byte, _, _ int, isKey bool) { f(data, isKey) }
 
 // Samples passes the samples of segment n to a sink. H.264 and H.265 NAL units have four-byte length prefixes.
@@ -110,7 +110,7 @@ func readMuxed(segment []byte, tracks []int, sink SampleSink) error {
 	}
 	for k, t := range fragments {
 		if len(t.Samples) > 0 {
-			sink.Track(k+1, t.DTS)
+			sink.StartTrack(k+1, t.DTS)
 		}
 		for _, s := range t.Samples {
 			data, err := s.Slice(segment, 0)

@@ -138,7 +138,7 @@ func tableCues(a *index.Builder, t *sampleTable, of *index.Track, format bmff.Te
 		}
 		sink := newCueSink(format, of.ClockRate)
 		dts, _ := t.dts(min(from, t.to-1))
-		sink.Track(1, dts+of.DTSOffset)
+		sink.StartTrack(1, dts+of.DTSOffset)
 		t.each(from, to, func(offset, size int64, timing sampleTiming) {
 			p := index.FileRange{From: offset, To: offset + min(size, 4*subtitle.MaxCueSize)}
 			if size > 2 && err == nil { // otherwise it is a gap
@@ -174,7 +174,7 @@ func newCueSink(format bmff.TextFormat, rate int) *cueSink {
 	return &cueSink{format: format, decode: format.NewDecoder(), rate: rate}
 }
 
-func (s *cueSink) Track(_ int, at int64) { s.at = at }
+func (s *cueSink) StartTrack(_ int, at int64) { s.at = at }
 
 func (s *cueSink) Add(data []byte, ticks, _ int, _ bool) {
 	for _, c := range s.decode(data) {

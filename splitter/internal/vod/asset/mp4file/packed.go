@@ -93,7 +93,7 @@ func (p *compactTrackIndex) unpack(n int, part *index.FileRange, track int, sink
 	if len(b) == 0 && run.leading == 0 && run.silence == 0 {
 		return nil
 	}
-	sink.Track(track, run.dts)
+	sink.StartTrack(track, run.dts)
 	p.addSilence(run.leading, sink)
 	room := index.ByteBudget(index.MaxSegmentSize)
 	var timing sampleTiming

@@ -1,5 +1,5 @@
-// Package vodtest generates assets for tests. Their frames carry frame numbers and cannot be decoded.
-package vodtest
+// Package splittertest generates assets for tests. Their frames carry frame numbers and cannot be decoded.
+package splittertest
 
 import (
 	"bytes"

@@ -1,4 +1,4 @@
-package vodtest
+package splittertest
 
 import (
 	"bytes"
