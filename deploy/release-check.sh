@@ -135,7 +135,7 @@ part_kube() {
 }
 
 part_large() {
-	run -run FailoverMany ./passthrough/relay -args -sessions 1000
+	run -run FailoverMany ./passthrough -args -sessions 1000
 	run ./splitter/internal/vod -args -exhaustive
 }
 
@@ -148,7 +148,7 @@ part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timesh
 part_portable() {
 	local native='Worker|FanoutAllocations|SlowViewerGetsEverything|ByeOverTCP|BatchReader|LowBitRate|InheritedSocket'
 	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' -skip "Upgrade|$encoders" $e2e/{media,browser,node}
-	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough/relay ./splitter \
+	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough ./splitter \
 		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
 }
 

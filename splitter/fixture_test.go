@@ -13,7 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/front"
 	"weir/proxy/proxytest"
@@ -88,10 +88,10 @@ func extendTimeouts(s *splitter.Splitter, o splitter.Options) {
 }
 
 // newBalancer returns a real balancer for the given origin URLs and PATH=URL sources.
-func newBalancer(t testing.TB, urls ...string) *passthrough.Balancer {
+func newBalancer(t testing.TB, urls ...string) *origin.Balancer {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.PanicOnError)
-	o := passthrough.OriginFlags(fs)
+	o := origin.Flags(fs)
 	for _, u := range urls {
 		name := "origin"
 		if strings.HasPrefix(u, "/") { // /path=URL
@@ -102,7 +102,7 @@ func newBalancer(t testing.TB, urls ...string) *passthrough.Balancer {
 		}
 	}
 	o.Timeout = proxytest.Timeout // dials are slow on a busy machine
-	return passthrough.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
+	return origin.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 }
 
 // openViewers starts n RTSP viewers concurrently. They run until the test ends.

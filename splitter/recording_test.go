@@ -6,7 +6,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/passthrough/relay"
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/front"
 	"weir/proxy/origintest"
@@ -25,7 +25,7 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 		return proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
 			Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()}
 	}
-	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env(proxy.Refuse))
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env(proxy.Refuse))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,7 @@ import (
 	"weir/cmd/weir/internal/cmdline"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/passthrough"
+	sidecar "weir/passthrough/agent"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -116,7 +116,7 @@ func metricsPage(t *testing.T) string {
 		"-http", "127.0.0.1:0")
 	c := agent.NewConfig()
 	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
-	_, err := passthrough.NewAgent(*c.Origin, proxy.Alone, n.Metrics, zap.NewNop())
+	_, err := sidecar.New(*c.Origin, proxy.Alone, n.Metrics, zap.NewNop())
 	proxytest.Must(t, err)
 	all := make(chan *prometheus.Desc, 1000)
 	n.Metrics.Describe(all)

@@ -19,7 +19,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/passthrough/relay"
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/forward"
 )
@@ -49,7 +49,7 @@ func TestBenchProcess(t *testing.T) {
 		})
 	case "edge":
 		b := httpBalancer(t, "-origin", origin)
-		h = http.HandlerFunc((&relay.Relay{
+		h = http.HandlerFunc((&passthrough.Relay{
 			Env:     proxy.Env{Gate: proxy.Open},
 			Forward: forward.New(forward.Options{Upstream: b, ID: "weir-bench", Lag: time.Minute, Log: zap.NewNop()}),
 		}).ServeHTTP)

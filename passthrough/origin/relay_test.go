@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/passthrough/relay"
+	"weir/passthrough"
 	"weir/proxy/proxytest"
 )
 
@@ -19,7 +19,7 @@ func httpEdge(t testing.TB, b *Balancer, gate *proxytest.FakeAdmitter) *httptest
 	t.Helper()
 	env := proxytest.Env(t)
 	env.Upstream, env.Gate = b, gate
-	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
 	if err != nil {
 		t.Fatal(err)
 	}

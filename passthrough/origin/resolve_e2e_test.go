@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/passthrough/relay"
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/front"
 	"weir/proxy/origintest"
@@ -28,7 +28,7 @@ func TestRelayedSessionFollowsDNS(t *testing.T) {
 	proxytest.WaitFor(t, "the first lookup", func() bool { return b.table.all()[0].addr == one+":"+port })
 	env := proxytest.Env(t)
 	env.Upstream = b
-	r, err := relay.New(relay.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
 	proxytest.Must(t, err)
 	proxytest.Background(t, r.Run)
 	edge, _ := edgetest.Front(t, front.Options{}, r, proxy.Open)

@@ -27,8 +27,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache"
+	"weir/passthrough"
 	"weir/passthrough/origin"
-	"weir/passthrough/relay"
 	"weir/proxy"
 	"weir/proxy/httprule"
 	"weir/proxy/proxytest"
@@ -345,7 +345,7 @@ func newEdge(t *testing.T, servers []*server, options map[*server]string, args .
 	origins := origin.Flags(fs)
 	httprule.Flags(fs)
 	e.builders = map[mode]proxy.ModeBuilder{
-		relayed: relay.Flags(fs), filled: cache.Flags(fs), pulled: splitter.Flags(fs),
+		relayed: passthrough.Flags(fs), filled: cache.Flags(fs), pulled: splitter.Flags(fs),
 	}
 	proxytest.Must(t, fs.Parse(args))
 	e.Balancer = origin.NewBalancer(*origins, prometheus.NewRegistry(), zap.NewNop())

@@ -16,7 +16,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/ctl"
 	"weir/cmd/weir/internal/service"
-	"weir/passthrough"
+	"weir/passthrough/agent"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
@@ -37,7 +37,7 @@ type Config struct {
 	*cli.FlagConfig
 	admin        *admin.Options
 	cluster      *cluster.Options
-	Origin       *passthrough.AgentOptions
+	Origin       *agent.Options
 	drainNotice  time.Duration
 	drain, ready bool
 }
@@ -77,7 +77,7 @@ func NewConfig() *Config {
 	common := cli.NewFlagConfig("weir agent")
 	fs := common.Flags
 	c := &Config{
-		FlagConfig: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: passthrough.AgentFlags(fs),
+		FlagConfig: common, admin: admin.Flags(fs), cluster: cluster.Flags(fs), Origin: agent.Flags(fs),
 	}
 	c.SetDefault("admin", defaultAdminAddr)
 	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until "+
@@ -157,7 +157,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Agent, error) {
 		peers, n.peers = gossip, gossip
 		n.parts = append(n.parts, admin.NamedPart{Name: "cluster", Part: gossip})
 	}
-	a, err := passthrough.NewAgent(*c.Origin, peers, reg, log)
+	a, err := agent.New(*c.Origin, peers, reg, log)
 	if err != nil {
 		return nil, err
 	}

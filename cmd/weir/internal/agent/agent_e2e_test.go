@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/passthrough"
+	"weir/passthrough/report"
 	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
 )
@@ -67,12 +67,12 @@ func TestEdgeReceivesAgentReports(t *testing.T) {
 	defer wg.Wait()
 	defer stop()
 
-	waitForReport := func(what string, is func(passthrough.Report) bool) {
+	waitForReport := func(what string, is func(report.Report) bool) {
 		t.Helper()
 		began := time.Now()
 		proxytest.WaitFor(t, what, func() bool {
-			for node, b := range edge.Told(passthrough.ReportTopic) {
-				if r, err := passthrough.ParseReport(b); err == nil && node == "origin1" && is(r) {
+			for node, b := range edge.Told(report.Topic) {
+				if r, err := report.Parse(b); err == nil && node == "origin1" && is(r) {
 					return true
 				}
 			}
@@ -80,7 +80,7 @@ func TestEdgeReceivesAgentReports(t *testing.T) {
 		})
 		t.Logf("%s after %v", what, time.Since(began))
 	}
-	waitForReport("the origin is well", func(r passthrough.Report) bool { return r.Well == 1 && !r.Draining })
+	waitForReport("the origin is well", func(r report.Report) bool { return r.Well == 1 && !r.Draining })
 	for _, node := range edge.Nodes() {
 		if addr, ok := node.Addr("http"); node.Name == "origin1" &&
 			(node.Role != cluster.Origin || !ok || addr != origin.Addr().String()) {
@@ -94,9 +94,9 @@ func TestEdgeReceivesAgentReports(t *testing.T) {
 		}
 	}
 	runCommand("-drain")
-	waitForReport("the origin drains", func(r passthrough.Report) bool { return r.Draining })
+	waitForReport("the origin drains", func(r report.Report) bool { return r.Draining })
 	runCommand("-ready")
-	waitForReport("the origin is back", func(r passthrough.Report) bool { return !r.Draining && r.Well == 1 })
+	waitForReport("the origin is back", func(r report.Report) bool { return !r.Draining && r.Well == 1 })
 	origin.Close()
-	waitForReport("the origin is unwell", func(r passthrough.Report) bool { return r.Well == 0 })
+	waitForReport("the origin is unwell", func(r report.Report) bool { return r.Well == 0 })
 }

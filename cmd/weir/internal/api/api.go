@@ -26,7 +26,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/chain"
 	"weir/cmd/weir/internal/channellist"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
@@ -49,7 +49,7 @@ type Config struct {
 	Parts       []admin.NamedPart
 	Gate        *admission.Gate
 	Outcomes    *outcome.Recorder
-	Balancer    *passthrough.Balancer
+	Balancer    *origin.Balancer
 	Cluster     *cluster.Cluster // nil unless the node is in a cluster that has keys
 	Bans        BanStore         // nil if Cluster is
 	Roster      *roster.Roster   // likewise

@@ -66,7 +66,7 @@ func (s *Server) relayedRTSP() map[string]proxiedStream {
 		return nil
 	}
 	all, declared, received := map[string]proxiedStream{}, relay.Declarations(), relay.Receptions()
-	for _, session := range relay.Status().(passthrough.RelayStatus).Sessions {
+	for _, session := range relay.Status().(passthrough.Status).Sessions {
 		origins := append(all[session.Path].origins, session.Origin)
 		all[session.Path] = proxiedStream{
 			Stream: declared[session.Path], Health: manifest.Health{Reception: received[session.Path]},

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/m3u"
 	"weir/proxy/source"
@@ -146,7 +146,7 @@ func (b *snapshotBuilder) resolve(e m3u.Entry) (u *url.URL, problem string) {
 		return nil, "not a URL"
 	case b.base != nil && source.CheckReferral(b.server, literalAddr(u.Hostname())) != nil:
 		return nil, "loopback or link-local address" // the balancer checks hostnames when it dials them
-	case strings.Contains(u.RequestURI(), "@") && passthrough.ValidateSource(source.Entry("/a", u.String())) != nil:
+	case strings.Contains(u.RequestURI(), "@") && origin.ValidateSource(source.Entry("/a", u.String())) != nil:
 		return nil, "the password seems to contain / or ?"
 	}
 	return u, ""

@@ -15,7 +15,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy/proxytest"
 	"weir/proxy/source"
 )
@@ -174,7 +174,7 @@ func FuzzFetchedList(f *testing.F) {
 				!strings.HasPrefix(path, "/tv/") || strings.Count(path, "/") != 2 || !slices.Contains(s.paths, path) {
 				t.Fatalf("%s=%s", path, target)
 			}
-			if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
+			if err := origin.ValidateSource(source.Entry(path, target)); err != nil {
 				t.Fatalf("%s: %v", target, err)
 			}
 		}

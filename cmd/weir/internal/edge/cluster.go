@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/api"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/cluster"
@@ -61,7 +61,7 @@ const (
 )
 
 // shareChecks keeps the balancer from checking the sources that another edge or process checks or pulls.
-func (n *Node) shareChecks(balancer *passthrough.Balancer) {
+func (n *Node) shareChecks(balancer *origin.Balancer) {
 	directory := n.otherEdges().Directory
 	var joined sync.Once
 	balancer.ShareChecks(directory, func(ctx context.Context, path string) bool {

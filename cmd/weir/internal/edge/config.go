@@ -14,7 +14,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/state"
 	"weir/cmd/weir/internal/webhook"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/access"
 	"weir/proxy/admin"
@@ -33,7 +33,7 @@ type Config struct {
 	Front        *front.Options
 	Admission    *admission.Options
 	admin        *admin.Options
-	Origins      *passthrough.OriginOptions
+	Origins      *origin.Options
 	lists        *channellist.Options
 	cluster      *cluster.Options
 	vod          *splitter.VODOptions
@@ -66,7 +66,7 @@ func NewCustomConfig(name string, custom cli.Modes) *Config {
 	fs := common.Flags
 	c := &Config{
 		FlagConfig: common, Front: front.Flags(fs), Admission: admission.Flags(fs), admin: admin.Flags(fs),
-		Origins: passthrough.OriginFlags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
+		Origins: origin.Flags(fs), cluster: cluster.Flags(fs), vod: splitter.VODFlags(fs),
 		access: access.Flags(fs), webhooks: webhook.Flags(fs),
 		lists: channellist.Flags(fs), rules: httprule.Flags(fs), customModes: custom,
 		isolated: map[*cli.ConfigEntry][]flagValidationResult{},

@@ -14,7 +14,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/cli"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/builtin"
 	"weir/proxy/pathrule"
@@ -189,7 +189,7 @@ func (c *Config) checkPaths() (warnings []string, err error) {
 	if c.validate() != nil || c.validateModes() != nil || gateErr != nil {
 		return nil, nil // allErrors reports these
 	}
-	balancer := passthrough.NewBalancer(*c.Origins, prometheus.NewRegistry(), zap.NewNop())
+	balancer := origin.NewBalancer(*c.Origins, prometheus.NewRegistry(), zap.NewNop())
 	library, err := splitter.NewVOD(*c.vod, balancer, zap.NewNop())
 	if err != nil {
 		return nil, err

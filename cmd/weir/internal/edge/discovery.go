@@ -9,9 +9,9 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/passthrough"
 	"weir/passthrough/health"
 	"weir/passthrough/origin"
+	"weir/passthrough/report"
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/cluster"
@@ -21,16 +21,16 @@ import (
 // gossip callbacks must not block.
 type originDiscovery struct {
 	cluster  *cluster.Cluster
-	balancer *passthrough.Balancer
+	balancer *origin.Balancer
 	log      *zap.Logger
 	changed  chan struct{} // capacity 1
 	hasRelay bool          // -mode includes passthrough
 
-	inherited      []passthrough.DiscoveredOrigin // the origins that the old process knew at an upgrade
-	inheritedUntil time.Time                      // when gossip alone starts to count
+	inherited      []report.DiscoveredOrigin // the origins that the old process knew at an upgrade
+	inheritedUntil time.Time                 // when gossip alone starts to count
 
 	mu       sync.Mutex
-	origins  []passthrough.DiscoveredOrigin
+	origins  []report.DiscoveredOrigin
 	hasFound bool // there has been an origin
 }
 
@@ -39,7 +39,7 @@ type originDiscovery struct {
 const inheritedOriginTTL = 30 * time.Second
 
 // inherit adopts the origins that the old process had discovered before a binary upgrade. Call it before Run.
-func (d *originDiscovery) inherit(found []passthrough.DiscoveredOrigin) {
+func (d *originDiscovery) inherit(found []report.DiscoveredOrigin) {
 	if len(found) > 0 {
 		d.inherited, d.inheritedUntil = found, time.Now().Add(inheritedOriginTTL)
 		d.refresh()
@@ -47,7 +47,7 @@ func (d *originDiscovery) inherit(found []passthrough.DiscoveredOrigin) {
 }
 
 // snapshot returns the origins that were most recently read from gossip.
-func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
+func (d *originDiscovery) snapshot() []report.DiscoveredOrigin {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.origins
@@ -56,7 +56,7 @@ func (d *originDiscovery) snapshot() []passthrough.DiscoveredOrigin {
 // discoveryInterval is how often agents' reports are polled. Joins, leaves and drains take effect at once.
 const discoveryInterval = time.Second
 
-func newOriginDiscovery(c *cluster.Cluster, to *passthrough.Balancer, log *zap.Logger) *originDiscovery {
+func newOriginDiscovery(c *cluster.Cluster, to *origin.Balancer, log *zap.Logger) *originDiscovery {
 	d := &originDiscovery{cluster: c, balancer: to, log: log, changed: make(chan struct{}, 1)}
 	c.OnChange(func() { proxy.Notify(d.changed) })
 	to.AskAgentsWith(d.askAgent)
@@ -90,9 +90,9 @@ func (d *originDiscovery) Run(ctx context.Context) error {
 // refresh reads the origins from gossip and passes them to the balancer. A panic loses only this update.
 func (d *originDiscovery) refresh() {
 	defer proxy.Recover(d.log, proxy.ScopeCluster, nil)
-	reports := map[string]*passthrough.Report{}
-	for node, b := range d.cluster.Told(passthrough.ReportTopic) {
-		if r, err := passthrough.ParseReport(b); err == nil {
+	reports := map[string]*report.Report{}
+	for node, b := range d.cluster.Told(report.Topic) {
+		if r, err := report.Parse(b); err == nil {
 			reports[node] = &r
 		}
 	}
@@ -114,7 +114,7 @@ func (d *originDiscovery) refresh() {
 }
 
 // keepDrains keeps each origin drained whose agent was draining when it stopped reporting. That report expires.
-func keepDrains(found, before []passthrough.DiscoveredOrigin) {
+func keepDrains(found, before []report.DiscoveredOrigin) {
 	wasDraining := map[string]bool{}
 	for _, f := range before {
 		wasDraining[f.Node] = f.Draining
@@ -130,8 +130,8 @@ func keepDrains(found, before []passthrough.DiscoveredOrigin) {
 // leaving, its health report is dropped, because the origin may be fine. A drain that an operator ordered still
 // applies.
 func discoveredOrigins(
-	nodes []cluster.Node, reports map[string]*passthrough.Report,
-) (all []passthrough.DiscoveredOrigin) {
+	nodes []cluster.Node, reports map[string]*report.Report,
+) (all []report.DiscoveredOrigin) {
 	for _, n := range nodes {
 		if n.Role != cluster.Origin {
 			continue
@@ -139,7 +139,7 @@ func discoveredOrigins(
 		r := reports[n.Name]
 		for i, s := range n.Services {
 			addr, _ := n.Addr(s.Proto)
-			f := passthrough.DiscoveredOrigin{
+			f := report.DiscoveredOrigin{
 				Node: n.Name, URL: s.Proto + "://" + addr, Paths: n.Paths, Weight: n.Weight,
 				Capacity: n.Capacity, Gone: n.Bye,
 			}

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/passthrough"
 	"weir/passthrough/origin"
+	"weir/passthrough/report"
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/cluster"
@@ -29,12 +29,12 @@ func TestDiscoveredOrigins(t *testing.T) {
 			Gossip: netip.MustParseAddrPort("10.0.0.1:7946"), State: state, Bye: bye,
 		}
 	}
-	f := func(n cluster.Node, r *passthrough.Report, draining, gone, silent, rtspUnwell, httpUnwell bool) {
+	f := func(n cluster.Node, r *report.Report, draining, gone, silent, rtspUnwell, httpUnwell bool) {
 		t.Helper()
 		edge := cluster.Node{Identity: cluster.Identity{
 			Name: "e", Role: cluster.Edge, Services: []cluster.Service{{Proto: "rtsp", Port: 8554}},
 		}}
-		got := discoveredOrigins([]cluster.Node{edge, n}, map[string]*passthrough.Report{"o": r})
+		got := discoveredOrigins([]cluster.Node{edge, n}, map[string]*report.Report{"o": r})
 		if len(got) != 2 || got[0].URL != "rtsp://10.0.0.1:554" || got[1].URL != "http://10.0.0.9:80" ||
 			got[0].Weight != 2 || got[0].Capacity != 50 || got[0].Paths[0] != "/vod" {
 			t.Fatalf("found %+v", got)
@@ -47,13 +47,13 @@ func TestDiscoveredOrigins(t *testing.T) {
 	}
 	const yes, no = true, false
 	f(node(cluster.Alive, no), nil, no, no, no, no, no)
-	f(node(cluster.Alive, no), &passthrough.Report{Well: 3}, no, no, no, no, no)
-	f(node(cluster.Alive, no), &passthrough.Report{Well: 2}, no, no, no, yes, no)
-	f(node(cluster.Alive, no), &passthrough.Report{Well: 3, Draining: true}, yes, no, no, no, no)
+	f(node(cluster.Alive, no), &report.Report{Well: 3}, no, no, no, no, no)
+	f(node(cluster.Alive, no), &report.Report{Well: 2}, no, no, no, yes, no)
+	f(node(cluster.Alive, no), &report.Report{Well: 3, Draining: true}, yes, no, no, no, no)
 	f(node(cluster.Draining, no), nil, yes, no, no, no, no)
 	f(node(cluster.Left, yes), nil, no, yes, no, no, no)
-	f(node(cluster.Left, no), &passthrough.Report{Well: 0}, no, no, yes, no, no)
-	f(node(cluster.Left, no), &passthrough.Report{Well: 3, Draining: true}, yes, no, yes, no, no)
+	f(node(cluster.Left, no), &report.Report{Well: 0}, no, no, yes, no, no)
+	f(node(cluster.Left, no), &report.Report{Well: 3, Draining: true}, yes, no, yes, no, no)
 }
 
 func TestDiscoverySurvivesPanic(t *testing.T) {
@@ -67,7 +67,7 @@ func TestDiscoverySurvivesPanic(t *testing.T) {
 
 // An edge whose last origin has left still has its cache.
 func TestEdgeStaysReadyWhenItsLastOriginLeaves(t *testing.T) {
-	b := passthrough.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
+	b := origin.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
 	b.ExpectDiscovery()
 	for _, hasFound := range []bool{false, true} {
 		err := (&originDiscovery{balancer: b, hasFound: hasFound}).Ready()
@@ -78,13 +78,13 @@ func TestEdgeStaysReadyWhenItsLastOriginLeaves(t *testing.T) {
 }
 
 func TestOnlyStartingEdgeWaitsForOrigins(t *testing.T) {
-	b := passthrough.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
+	b := origin.NewBalancer(*NewConfig("weir").Origins, prometheus.NewRegistry(), zap.NewNop())
 	b.ExpectDiscovery()
 	d := &originDiscovery{balancer: b, hasRelay: true}
 	if !d.isAwaitingFirst() || d.Ready() != nil {
 		t.Errorf("at the start: waits %v, %v; want it to wait without an alert", d.isAwaitingFirst(), d.Ready())
 	}
-	d.hasFound, d.origins = true, []passthrough.DiscoveredOrigin{{Node: "o", URL: "http://10.0.0.1:80", Weight: 1}}
+	d.hasFound, d.origins = true, []report.DiscoveredOrigin{{Node: "o", URL: "http://10.0.0.1:80", Weight: 1}}
 	b.Discover(d.origins)
 	proxytest.Must(t, d.Ready())
 	d.origins = nil
@@ -120,9 +120,9 @@ func TestOnlyLostAgentsOfOriginsInRotationHaveAlerts(t *testing.T) {
 }
 
 func TestDrainOutlastsTheReportsOfADeadAgent(t *testing.T) {
-	before := []passthrough.DiscoveredOrigin{{Node: "dead", Draining: true}, {Node: "resumed", Draining: true}}
-	found := []passthrough.DiscoveredOrigin{
-		{Node: "dead"}, {Node: "resumed", Report: &passthrough.Report{}}, {Node: "new"},
+	before := []report.DiscoveredOrigin{{Node: "dead", Draining: true}, {Node: "resumed", Draining: true}}
+	found := []report.DiscoveredOrigin{
+		{Node: "dead"}, {Node: "resumed", Report: &report.Report{}}, {Node: "new"},
 	}
 	keepDrains(found, before)
 	if !found[0].Draining || found[1].Draining || found[2].Draining {

@@ -14,7 +14,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/admission"
-	"weir/passthrough"
+	"weir/passthrough/origin"
+	"weir/passthrough/report"
 	"weir/proxy"
 	"weir/proxy/stream"
 	"weir/splitter"
@@ -70,7 +71,7 @@ func (n *Node) reportForwarded(drains []string) []splitter.ForwardedPublisher {
 // An originList holds the origins of a process. Its JSON form is shared with other releases.
 type originList struct {
 	Configured []string // the values of -origin
-	Found      []passthrough.DiscoveredOrigin
+	Found      []report.DiscoveredOrigin
 }
 
 func (n *Node) originList() (l originList) {
@@ -168,7 +169,7 @@ func (n *Node) inheritPublishers() (stop func()) {
 type publisherHeir struct {
 	host     *splitter.Splitter
 	gate     *admission.Gate
-	origins  *passthrough.Balancer
+	origins  *origin.Balancer
 	released <-chan struct{}
 	list     func() originList
 	log      *zap.Logger

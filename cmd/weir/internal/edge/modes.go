@@ -10,7 +10,7 @@ import (
 	"weir/cache"
 	"weir/cmd/weir/internal/chain"
 	"weir/cmd/weir/internal/cli"
-	"weir/passthrough/relay"
+	"weir/passthrough"
 	"weir/proxy"
 	"weir/proxy/admin"
 	"weir/proxy/builtin"
@@ -31,7 +31,7 @@ type modeBuilder func(modeEnv) (proxy.Mode, error)
 
 // declareModes declares the flags of the built-in and the custom modes, and returns their builders by name.
 func declareModes(fs *flag.FlagSet, custom cli.Modes) map[string]modeBuilder {
-	newCache, newRelay, newSplitter := cache.BuiltinFlags(fs), relay.BuiltinFlags(fs), splitter.BuiltinFlags(fs)
+	newCache, newRelay, newSplitter := cache.BuiltinFlags(fs), passthrough.BuiltinFlags(fs), splitter.BuiltinFlags(fs)
 	builders := map[string]modeBuilder{
 		"splitter":    func(env modeEnv) (proxy.Mode, error) { return newSplitter(env.Env, env.library) },
 		"cache":       func(env modeEnv) (proxy.Mode, error) { return newCache(env.Env) },

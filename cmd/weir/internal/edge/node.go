@@ -30,7 +30,7 @@ import (
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/state"
 	"weir/cmd/weir/internal/webhook"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/access"
 	"weir/proxy/admin"
@@ -174,11 +174,11 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 
 // addOrigins builds the origin balancer and the VOD library on top of it. In a cluster, it adds origin discovery and
 // the upstream that fetches through other edges.
-func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrary, error) {
+func (n *Node) addOrigins(c *Config) (*origin.Balancer, *splitter.VODLibrary, error) {
 	origins := *c.Origins
 	origins.Streams, origins.IsStarved = n.proxied, n.admission.IsStarved
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources() || c.hasOnlyCustomModes()
-	balancer := passthrough.NewBalancer(origins, n.Metrics, n.log)
+	balancer := origin.NewBalancer(origins, n.Metrics, n.log)
 	balancer.Streams().Alerts = &n.alerts
 	balancer.PlaylistOffsets().Edge = n.name()
 	balancer.Uplink().Register(n.Metrics)
@@ -207,7 +207,7 @@ func (n *Node) addOrigins(c *Config) (*passthrough.Balancer, *splitter.VODLibrar
 }
 
 // addFront binds the listeners for viewers, and advertises them to the cluster.
-func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balancer *passthrough.Balancer) (err error) {
+func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balancer *origin.Balancer) (err error) {
 	servers := map[string]proxy.ProtocolServer{}
 	for _, p := range n.Parts {
 		if mode, ok := p.Part.(proxy.ProtocolProvider); ok {
@@ -255,7 +255,7 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 
 // addAdmin binds the admin API. It comes last, because it serves the status of all other parts.
 func (n *Node) addAdmin(
-	c *Config, balancer *passthrough.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
+	c *Config, balancer *origin.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
 	n.store = c.openStore(n.log)
 	if err := n.addReloader(c, balancer, level); err != nil {

@@ -23,7 +23,7 @@ import (
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/service"
 	"weir/cmd/weir/internal/state"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/cluster"
@@ -48,7 +48,7 @@ type configReloader struct {
 	level      zap.AtomicLevel
 	peers      *cluster.Cluster // nil without a cluster
 	admission  *admission.Gate
-	origins    *passthrough.Balancer
+	origins    *origin.Balancer
 	lists      *channellist.Loader
 	store      *state.Store
 	modes      []reloadableMode
@@ -67,7 +67,7 @@ type configReloader struct {
 	reread        func() (*Config, error)
 	inputs        cli.InputFiles // as last read, even if they were invalid
 	effective     map[string]effectiveFlag
-	configured    passthrough.OriginOptions
+	configured    origin.Options
 	fixedSources  map[string]string // the targets in configured, by path
 	unstable      map[string]bool   // the paths of the sources that are disabled or SDP files
 	storedSources *entryTable
@@ -248,7 +248,7 @@ func (r *configReloader) recordEffective(next *Config, done reloadResult) {
 }
 
 // addReloader creates the node's reloader, and applies the configured sources.
-func (n *Node) addReloader(c *Config, origins *passthrough.Balancer, level zap.AtomicLevel) error {
+func (n *Node) addReloader(c *Config, origins *origin.Balancer, level zap.AtomicLevel) error {
 	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: n.admission, origins: origins, lists: n.lists,
 		reread: c.reread, effective: map[string]effectiveFlag{}, isWatching: c.watch, inputs: c.Inputs,

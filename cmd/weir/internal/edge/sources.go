@@ -10,14 +10,14 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cmd/weir/internal/api"
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/source"
 )
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same
 // path.
-func (t *entryTable) mergeInto(o passthrough.OriginOptions) passthrough.OriginOptions {
+func (t *entryTable) mergeInto(o origin.Options) origin.Options {
 	configured := sourceTargets(o)
 	o.Sources = slices.Clone(o.Sources)
 	for _, path := range t.paths() {
@@ -29,7 +29,7 @@ func (t *entryTable) mergeInto(o passthrough.OriginOptions) passthrough.OriginOp
 }
 
 // sourceTargets returns the URL and options of each source in o, by canonical path.
-func sourceTargets(o passthrough.OriginOptions) map[string]string {
+func sourceTargets(o origin.Options) map[string]string {
 	targets := make(map[string]string, len(o.Sources))
 	for _, s := range o.Sources {
 		path, target, _ := strings.Cut(s, "=")
@@ -42,14 +42,14 @@ func sourceTargets(o passthrough.OriginOptions) map[string]string {
 
 // applySources puts the configured and the stored sources into effect. A source that is invalid now disables only
 // itself: a file that it names may be gone, or it may need a later release. r.mu must be held.
-func (r *configReloader) applySources(configured passthrough.OriginOptions) error {
+func (r *configReloader) applySources(configured origin.Options) error {
 	o := r.storedSources.mergeInto(configured)
 	targets, disabled := sourceTargets(o), map[string]api.DisabledSource{}
 	if r.origins.Configure(o) != nil {
 		o.Sources = slices.DeleteFunc(o.Sources, func(entry string) bool {
 			path, target, _ := strings.Cut(entry, "=")
 			path, _ = proxy.CleanPath(path) // it has been validated
-			err := passthrough.ValidateSource(entry)
+			err := origin.ValidateSource(entry)
 			if err != nil {
 				disabled[path] = r.describeDisabled(path, target, err)
 			}

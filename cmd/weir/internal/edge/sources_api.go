@@ -14,8 +14,8 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
-	"weir/passthrough"
 	"weir/passthrough/health"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/problem"
 	"weir/proxy/source"
@@ -29,7 +29,7 @@ const maxSourceLength = 8 << 10
 // secret.
 type sourceStatus struct {
 	Kept bool `json:"kept"` // added through the admin API, which may therefore change it
-	passthrough.OriginStatus
+	origin.OriginStatus
 }
 
 func (r *configReloader) listSources(w http.ResponseWriter, _ *http.Request) {
@@ -45,7 +45,7 @@ func (r *configReloader) sources(path string) []sourceStatus {
 	all := []sourceStatus{}
 	origins := r.origins.SourceStatus(path)
 	if path == "" {
-		origins = r.origins.Status().(passthrough.Status).Origins
+		origins = r.origins.Status().(origin.Status).Origins
 	}
 	for _, o := range origins {
 		if o.Path != "" {
@@ -56,7 +56,7 @@ func (r *configReloader) sources(path string) []sourceStatus {
 	for _, p := range slices.Sorted(maps.Keys(disabled)) {
 		if path == "" || path == p {
 			d := disabled[p]
-			o := passthrough.OriginStatus{Path: p, State: health.Down, Reason: d.Error, Since: d.Since}
+			o := origin.OriginStatus{Path: p, State: health.Down, Reason: d.Error, Since: d.Since}
 			all = append(all, sourceStatus{configured[p] == "", o})
 		}
 	}
@@ -177,7 +177,7 @@ func (r *configReloader) TrialUpstream(path, target string) (proxy.Upstream, err
 	if err := o.Validate(); err != nil {
 		return nil, sourceProblem(fmt.Errorf("%w: %w", errInvalidSource, err))
 	}
-	return passthrough.NewBalancer(o, prometheus.NewRegistry(), zap.NewNop()), nil
+	return origin.NewBalancer(o, prometheus.NewRegistry(), zap.NewNop()), nil
 }
 
 // changeSource makes the URL target the source of the stream at path, or removes the source if target is empty.
@@ -190,7 +190,7 @@ func (r *configReloader) changeSource(path, target string, toCluster bool) error
 		return errSourceInConfig
 	}
 	if target != "" {
-		if err := passthrough.ValidateSource(source.Entry(path, target)); err != nil {
+		if err := origin.ValidateSource(source.Entry(path, target)); err != nil {
 			return fmt.Errorf("%w: %w", errInvalidSource, err)
 		}
 	}

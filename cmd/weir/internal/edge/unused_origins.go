@@ -6,14 +6,14 @@ import (
 	"slices"
 	"strings"
 
-	"weir/passthrough"
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/alert"
 )
 
 // unusedOriginAlerts returns the source of the alerts about origins whose protocol no mode speaks. They pass their
 // health checks, while their viewers get 404. Discovered origins have none, since other edges may use them.
-func (c *Config) unusedOriginAlerts(balancer *passthrough.Balancer) alert.Source {
+func (c *Config) unusedOriginAlerts(balancer *origin.Balancer) alert.Source {
 	modes := c.modeChain()
 	missing := map[string]string{} // the modes that would help, by protocol
 	switch {

@@ -14,7 +14,7 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/channellist"
 	"weir/cmd/weir/internal/replicated"
-	"weir/passthrough"
+	"weir/passthrough/report"
 	"weir/proxy"
 	"weir/proxy/cluster"
 	"weir/proxy/manifest"
@@ -26,7 +26,7 @@ import (
 // docs/design/upgrades.md lists all state, and how it is carried.
 type upgradeHandoffState struct {
 	// origins announced by agents, so that the new process need not wait for gossip
-	Found   []passthrough.DiscoveredOrigin
+	Found   []report.DiscoveredOrigin
 	Streams *streamHandoffEndpoint // nil if there is no handoff
 	Orders  admission.AdminState
 	// HasPeers says that other edges may have streams, which the new process must learn before it dials an origin.

@@ -1,0 +1,18 @@
+package passthrough
+
+import (
+	"testing"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+)
+
+func TestMode(t *testing.T) {
+	proxytest.TestMode(t, func(env proxy.Env) (proxy.Mode, error) {
+		return New(Options{
+			UDP: "21000-21999", Beat: 5 * time.Millisecond, Timeout: 10 * proxytest.Timeout,
+			Lag: 10 * proxytest.Timeout,
+		}, env)
+	})
+}

@@ -1,9 +1,0 @@
-package relay
-
-import (
-	"testing"
-
-	"weir/proxy/proxytest"
-)
-
-func TestMain(m *testing.M) { proxytest.Main(m) }
