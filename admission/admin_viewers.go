@@ -14,9 +14,9 @@ import (
 	"weir/admission/addresses"
 	"weir/proxy"
 	"weir/proxy/alert"
-	"weir/proxy/declaration"
 	"weir/proxy/outcome"
 	"weir/proxy/playlist"
+	"weir/proxy/stream"
 )
 
 const (
@@ -210,7 +210,7 @@ type Audience struct {
 }
 
 // Declaration returns what the manifests of a cached or relayed HTTP stream declare.
-func (g *Gate) Declaration(stream string) declaration.Stream { return g.streams.declared.Get(stream) }
+func (g *Gate) Declaration(stream string) stream.Declaration { return g.streams.declared.Get(stream) }
 
 // isWatching reports whether a slot receives media, unlike a publisher or a client that has fetched only a page, an
 // icon or a health check. An open response may be a radio stream. table.mu must be held.

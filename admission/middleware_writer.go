@@ -10,25 +10,25 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/declaration"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
+	"weir/proxy/stream"
 )
 
 // smallPlaylist is the size in bytes up to which every response is copied. A larger playlist is copied only when
-// declaration.Index samples it, which bounds the memory and the CPU time of all viewers together.
+// stream.DeclarationIndex samples it, which bounds the memory and the CPU time of all viewers together.
 const smallPlaylist = 64 << 10
 
 // proxiedStreams learns from the manifests that viewers get, which include those from disk and from the splitter.
 type proxiedStreams struct {
 	*manifest.Index
-	declared *declaration.Index
+	declared *stream.DeclarationIndex
 	seed     maphash.Seed
 	recent   [1024]atomic.Uint64 // see isRepeated
 }
 
 func newProxiedStreams(x *manifest.Index) *proxiedStreams {
-	declared := declaration.NewIndex()
+	declared := stream.NewDeclarationIndex()
 	declared.Parser = &x.Parser
 	return &proxiedStreams{Index: x, declared: declared, seed: maphash.MakeSeed()}
 }

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/proxy/declaration"
+	"weir/proxy/stream"
 )
 
 type relayMetrics struct {
@@ -82,12 +82,12 @@ func (r *Relay) Status() any {
 }
 
 // Declarations returns what the SDP of each relayed RTSP stream declares, by path.
-func (r *Relay) Declarations() map[string]declaration.Stream {
-	all := map[string]declaration.Stream{}
+func (r *Relay) Declarations() map[string]stream.Declaration {
+	all := map[string]stream.Declaration{}
 	for _, s := range r.listSessions() {
 		path := s.conn.rc.Viewer.Path
 		if all[path].Tracks == nil {
-			all[path] = declaration.FromSDP(s.upstream().currentSDP())
+			all[path] = stream.DeclarationOfSDP(s.upstream().currentSDP())
 		}
 	}
 	return all

@@ -39,7 +39,6 @@ import (
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
-	"weir/splitter/still"
 )
 
 // A Splitter is the proxy.Mode that serves live streams and VOD assets.
@@ -95,7 +94,7 @@ func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VO
 	}
 	node.Log = node.Log.Named("splitter")
 	env := &protocol.Dependencies{
-		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: still.New(o.Decoder),
+		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: ffmpeg.NewDecoder(o.Decoder),
 		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
 		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
 		HasRelay: !o.lacksRelay, VOD: library,

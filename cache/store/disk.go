@@ -16,9 +16,9 @@ import (
 
 	"weir/cache/internal/popularity"
 	"weir/proxy"
-	"weir/proxy/diskspace"
-	"weir/proxy/filelock"
+	"weir/proxy/host"
 	"weir/proxy/inherit"
+	"weir/proxy/osfile"
 	"weir/proxy/outcome"
 )
 
@@ -32,7 +32,7 @@ const (
 var (
 	errNotOnDisk  = errors.New("chunk is not on disk")
 	ErrUnverified = errors.New("checksum not verified since startup") // Read or Verify must come first
-	errDirInUse   = filelock.ErrInUse
+	errDirInUse   = osfile.ErrInUse
 )
 
 // A Disk is the on-disk cache tier. Each chunk is one file that also holds its object's metadata, so there is no
@@ -160,7 +160,7 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 	} else {
 		d.index = newIndex[diskFileRef](o.Policy, o.Limit, diskBlocks(o.Largest)+diskBlock)
 	}
-	d.fs = fileSystem{create: createFile, rename: renameFile, remove: os.Remove, free: diskspace.Of}
+	d.fs = fileSystem{create: createFile, rename: renameFile, remove: os.Remove, free: host.DiskSpace}
 	d.backoff.log = o.Log
 	d.changed.L = &d.mu
 	switch err := d.lockDir(); {
@@ -194,7 +194,7 @@ func (d *Disk) lockDir() error {
 	if err := os.MkdirAll(d.o.Dir, 0o700); err != nil {
 		return err
 	}
-	lock, err := d.o.Estate.Lock(filepath.Join(d.o.Dir, "lock"), filelock.Lock)
+	lock, err := d.o.Estate.Lock(filepath.Join(d.o.Dir, "lock"), osfile.Lock)
 	if err != nil {
 		return err
 	}

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 )
 
 // syncTimeout is how long SyncRemovals waits for the writers.
@@ -28,7 +28,7 @@ func (d *Disk) SyncRemovals(ctx context.Context) {
 		if !isUnsynced {
 			continue
 		}
-		err := durable.SyncDir(filepath.Join(d.o.Dir, fmt.Sprintf("%02x", i)))
+		err := osfile.SyncDir(filepath.Join(d.o.Dir, fmt.Sprintf("%02x", i)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.ReportError(err)
 		}

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 )
 
 // Files hold JSON in which every string is transcoded from Latin-1. URLs and headers need not be valid UTF-8, and
@@ -39,7 +39,7 @@ func Save(file string, v any) error {
 	if err != nil {
 		return err
 	}
-	return durable.WriteFile(file, file+tempSuffix, b)
+	return osfile.WriteFile(file, file+tempSuffix, b)
 }
 
 // Load reads a file written by Save into the value that v points to.

@@ -12,7 +12,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
-	"weir/proxy/internal/readiness"
 	"weir/proxy/optional"
 )
 
@@ -119,7 +118,7 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		if !slices.Contains(excluded, p.Name) {
 			c = a.checkPart(p)
 		}
-		if slices.Contains(excluded, overloadCheck) && readiness.IsOverloadAlone(c.err) {
+		if slices.Contains(excluded, overloadCheck) && proxy.IsOverloadAlone(c.err) {
 			c.State = stateDegraded
 		}
 		all = append(all, c)

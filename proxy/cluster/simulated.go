@@ -4,11 +4,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/internal/simulated"
 )
 
 // Simulate returns the Upstream of one edge of a simulated cluster, in front of next. Only Weir's tests can call it.
-func Simulate(s simulated.Cluster, next proxy.Upstream) *Upstream {
+func Simulate(s Simulation, next proxy.Upstream) *Upstream {
 	c, view := &Cluster{log: zap.NewNop()}, &membershipView{}
 	c.self.Name, c.self.ID, c.keyring.keys = s.Self, newID(s.Self), [][]byte{make([]byte, 32)}
 	for _, name := range s.Edges {

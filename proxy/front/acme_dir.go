@@ -14,7 +14,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 )
 
 // An acmeDir is the directory with the ACME account's key and the certificates, in the format of autocert.DirCache. A
@@ -51,10 +51,10 @@ func (d acmeDir) save(file string, cert *tls.Certificate) error {
 	for _, der := range cert.Certificate {
 		text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})...)
 	}
-	if err := durable.MkdirAll(string(d)); err != nil {
+	if err := osfile.MkdirAll(string(d)); err != nil {
 		return err
 	}
-	return durable.WriteFile(d.path(file), fmt.Sprint(d.path(file), rand.Uint32()), text)
+	return osfile.WriteFile(d.path(file), fmt.Sprint(d.path(file), rand.Uint32()), text)
 }
 
 func (d acmeDir) remove(file string) {

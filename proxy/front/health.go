@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/internal/readiness"
 	"weir/proxy/optional"
 	"weir/proxy/wire"
 )
@@ -33,9 +32,9 @@ func (f *Front) healthRefusal(c *conn, query url.Values) *proxy.Refusal {
 		return nil
 	}
 	switch err := joinFailures(f.readiness(), query["exclude"]); {
-	case err == nil, readiness.IsOverloadAlone(err) && slices.Contains(query["exclude"], "overload"):
+	case err == nil, proxy.IsOverloadAlone(err) && slices.Contains(query["exclude"], "overload"):
 		return nil
-	case readiness.IsOverloadAlone(err):
+	case proxy.IsOverloadAlone(err):
 		return &proxy.Refusal{Reason: proxy.Overloaded, RetryAfter: time.Second}
 	}
 	return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}

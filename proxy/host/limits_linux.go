@@ -4,8 +4,6 @@ import (
 	"math"
 
 	"golang.org/x/sys/unix"
-
-	"weir/proxy/cgroup"
 )
 
 // OpenFileLimit returns how many file descriptors this process may have, or 0 if that is unknown.
@@ -22,5 +20,5 @@ func readMemory() int64 {
 	if unix.Sysinfo(&info) != nil {
 		return 0
 	}
-	return min(int64(uint64(info.Totalram)*uint64(info.Unit)), cgroup.Of("memory").MemoryLimit())
+	return min(int64(uint64(info.Totalram)*uint64(info.Unit)), CgroupOf("memory").MemoryLimit())
 }

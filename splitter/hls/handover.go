@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
 
@@ -140,8 +140,8 @@ type (
 		Parts                   []wirePart
 		Program                 int // counted from 1; 0 for none
 		IsGap                   bool
-		Stretch, Overlap        time.Duration    `json:",omitempty"`
-		Knots                   []wallclock.Knot `json:",omitempty"`
+		Stretch, Overlap        time.Duration   `json:",omitempty"`
+		Knots                   []timeline.Knot `json:",omitempty"`
 	}
 	wirePart struct {
 		Number, Size int
@@ -377,7 +377,7 @@ func (s *wireSegment) read(r io.Reader, init *mp4.InitSegment) (segment, error) 
 	g := segment{
 		number: s.Number, discontinuities: s.Discontinuities, initNumber: s.Init, init: init, start: s.Start,
 		keySize: s.KeySize, isRefresh: s.IsRefresh, date: s.Date, isGap: s.IsGap, derived: &segmentFormatCache{},
-		dates: wallclock.Span{Zero: s.Zero, Stretch: s.Stretch, Overlap: s.Overlap, Knots: s.Knots},
+		dates: timeline.Span{Zero: s.Zero, Stretch: s.Stretch, Overlap: s.Overlap, Knots: s.Knots},
 	}
 	for _, p := range s.Parts {
 		b, err := readFragments(r, p.Size, init)

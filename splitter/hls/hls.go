@@ -25,7 +25,7 @@ import (
 
 	"weir/proxy/host"
 	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
 
@@ -91,14 +91,14 @@ type Muxer struct {
 
 	segments     []segment // the last one is still open
 	pending      []*mp4.Fragment
-	partDuration time.Duration     // of the open part
-	lastKey      time.Duration     // start of the last keyframe
-	lastCell     int64             // grid cell of the last keyframe; see cellOf
-	cellEnd      time.Duration     // of that cell
-	frameCount   int               // frames in the open segment
-	keyCount     int               // keyframes among them
-	skipsCuts    bool              // only a break or a limit ends the open segment; see startWith
-	clock        *wallclock.Mapper // shared in a ladder
+	partDuration time.Duration    // of the open part
+	lastKey      time.Duration    // start of the last keyframe
+	lastCell     int64            // grid cell of the last keyframe; see cellOf
+	cellEnd      time.Duration    // of that cell
+	frameCount   int              // frames in the open segment
+	keyCount     int              // keyframes among them
+	skipsCuts    bool             // only a break or a limit ends the open segment; see startWith
+	clock        *timeline.Mapper // shared in a ladder
 
 	current atomic.Pointer[playlistSnapshot]
 }
@@ -124,7 +124,7 @@ func New(o Options) *Muxer {
 	o.Part = o.part()
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(host.Budget(256<<20), int64(o.Window/time.Second)*(2<<20)))
 	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: hex.EncodeToString(b[:])}
-	m.clock = &wallclock.Mapper{KeepsRate: o.Date != nil}
+	m.clock = &timeline.Mapper{KeepsRate: o.Date != nil}
 	m.current.Store(&playlistSnapshot{next: make(chan struct{})})
 	return m
 }

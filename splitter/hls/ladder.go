@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
 
@@ -35,7 +35,7 @@ type Ladder struct {
 	discontinuity int64         // the sequence number of segments from resumedAt on
 	resumedAt     time.Duration
 	isResuming    bool // Resume has made the ladder, and it has had no fragment yet
-	clock         wallclock.Mapper
+	clock         timeline.Mapper
 }
 
 // AudioMember is the name of the muxer with a ladder's audio and subtitles.

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
 
@@ -24,7 +24,7 @@ type segment struct {
 	isRefresh       bool             // that keyframe is only an intra refresh
 	endsAtKey       bool             // it has the rest of a GOP that another muxer has begun
 	parts           []partialSegment // append only, because states share it
-	dates           wallclock.Span
+	dates           timeline.Span
 	date            time.Time // of media time 0 in playlists: dates.Zero, unless Options.Date is set
 	rates           rates     // of the stream when the segment was complete
 	derived         *segmentFormatCache

@@ -7,7 +7,7 @@ import (
 
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )
 
@@ -72,7 +72,7 @@ type segmentFormatCache struct {
 func (s *Segment) Discontinuity() int64 { return s.source.discontinuities }
 
 // Dates returns how the segment is mapped to the wall clock.
-func (s *Segment) Dates() wallclock.Span { return s.source.dates }
+func (s *Segment) Dates() timeline.Span { return s.source.dates }
 
 // Tracks returns the segment's samples by track. The media is not copied.
 func (s *Segment) Tracks() []mp4.TrackRun {

@@ -4,7 +4,6 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -12,7 +11,7 @@ import (
 
 // A Fragment is one moof and mdat pair of a live MP4 stream. All viewers share it, so it must not be modified.
 type Fragment struct {
-	chain.Link[Fragment]
+	backlog.Link[Fragment]
 
 	Head  *InitSegment // its init segment; send it first if it differs from the last one
 	Key   bool         // a player can start here

@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"weir/proxy/rtp"
-	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
@@ -55,7 +54,7 @@ func NewPackager(tracks []media.Track) (*Packager, error) { return newPackager(t
 
 // newPackager muxes lastResort, which may be nil, if none of the tracks is supported.
 func newPackager(tracks []media.Track, lastResort *media.Track) (*Packager, error) {
-	p := &Packager{tail: &Fragment{Link: chain.New[Fragment]()}}
+	p := &Packager{tail: &Fragment{Link: backlog.NewLink[Fragment]()}}
 	p.tracker = backlog.New(p.tail, (*Fragment).position, (*Fragment).Relink)
 	if t := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.AV1, media.VP9)); t != nil {
 		p.video = &videoTrack{Track: *t}
@@ -158,7 +157,7 @@ func (p *Packager) timescale() int {
 // publish builds fragment f from runs and appends it to the list of fragments. The caller sets only f's flags, such as
 // Key.
 func (p *Packager) publish(runs []sampleRun, f *Fragment) {
-	f.Link, f.Head, f.number = chain.New[Fragment](), p.init, p.tail.number+1
+	f.Link, f.Head, f.number = backlog.NewLink[Fragment](), p.init, p.tail.number+1
 	if p.start > 0 {
 		p.shift = (p.start - p.duration(runs[0].dts) + time.Millisecond).Truncate(time.Millisecond)
 		p.start = 0

@@ -9,7 +9,7 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/wallclock"
+	"weir/splitter/internal/format/timeline"
 )
 
 // A TrackRun holds the samples of one track from consecutive fragments.
@@ -177,7 +177,7 @@ func (r *TrackRun) Skip(ticks int64) (skipped int64) {
 //
 // Players time audio by counting samples, so its frames are dropped or repeated instead. They lie on a grid of the wall
 // clock, which makes those of consecutive runs meet.
-func (r *TrackRun) Stretch(c *TrackConfig, dates wallclock.Span) {
+func (r *TrackRun) Stretch(c *TrackConfig, dates timeline.Span) {
 	old, length := r.sampleRun, r.end-r.dts
 	zeroTime := time.Duration(dates.Zero.UnixNano())
 	zero := codec.Ticks(zeroTime, c.ClockRate)

@@ -29,7 +29,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/chain"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/standalone"
@@ -57,7 +56,7 @@ type Packager struct {
 
 // NewPackager returns a packager for a flow with the given tracks.
 func NewPackager(tracks []media.Track) (*Packager, error) {
-	p := &Packager{tail: &PacketBurst{Link: chain.New[PacketBurst]()}}
+	p := &Packager{tail: &PacketBurst{Link: backlog.NewLink[PacketBurst]()}}
 	p.tracker = backlog.New(p.tail, (*PacketBurst).position, (*PacketBurst).Relink)
 	if i := slices.IndexFunc(tracks, func(t media.Track) bool { return t.Codec == media.MPEGTS }); i >= 0 {
 		p.tracks, p.passthrough.p = tracks[i:i+1], p
@@ -116,7 +115,7 @@ func (p *Packager) Skip(b *PacketBurst) *PacketBurst {
 // newBurst returns a burst of packets that follows the last published burst. The caller passes it to publish.
 func (p *Packager) newBurst(packets []byte, at, length time.Duration) *PacketBurst {
 	return &PacketBurst{
-		Link: chain.New[PacketBurst](), Bytes: packets, At: at, Lasts: length,
+		Link: backlog.NewLink[PacketBurst](), Bytes: packets, At: at, Lasts: length,
 		offset: p.tail.offset + int64(len(p.tail.Bytes)),
 	}
 }
@@ -130,7 +129,7 @@ func (p *Packager) publish(b, begins *PacketBurst) {
 
 // A PacketBurst is a run of TS packets with its send schedule. All viewers share it, so it must not be modified.
 type PacketBurst struct {
-	chain.Link[PacketBurst]
+	backlog.Link[PacketBurst]
 
 	Bytes []byte        // whole 188-byte packets
 	At    time.Duration // send time of the first packet, on the PCR clock

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/chain"
+	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )
@@ -201,7 +201,7 @@ func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 func TestPacerBoundsBurstDuration(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := &mpegts.PacketBurst{
-			Link: chain.New[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 100), Lasts: time.Hour,
+			Link: backlog.NewLink[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 100), Lasts: time.Hour,
 		}
 		b.End()
 		start := time.Now()
@@ -231,12 +231,12 @@ func TestPacerKeepsSourceClock(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
-			tail := &mpegts.PacketBurst{Link: chain.New[mpegts.PacketBurst](), IsPassthrough: true}
+			tail := &mpegts.PacketBurst{Link: backlog.NewLink[mpegts.PacketBurst](), IsPassthrough: true}
 			go p.Run(ctx, tail)
 			synctest.Wait()
 			for i := range bursts {
 				b := &mpegts.PacketBurst{
-					Link: chain.New[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 10),
+					Link: backlog.NewLink[mpegts.PacketBurst](), Bytes: bytes.Repeat(mpegts.Null[:], 10),
 					At: time.Duration(i) * step, Lasts: step, IsPassthrough: true,
 				}
 				copy(b.Bytes[1:], []byte{1, 0, 0x30, 7, 0x10})

@@ -18,7 +18,6 @@ import (
 
 	"weir/proxy/rtp"
 	"weir/proxy/sdp"
-	"weir/splitter/chain"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/media"
@@ -100,7 +99,7 @@ func NewPackager(tracks []media.Track, f Format, title func() string) (*Packager
 	if t == nil {
 		return nil, ErrTracks
 	}
-	p := &Packager{track: *t, nowPlaying: title, title: &NowPlayingTitle{}, tail: &Chunk{Link: chain.New[Chunk]()}}
+	p := &Packager{track: *t, nowPlaying: title, title: &NowPlayingTitle{}, tail: &Chunk{Link: backlog.NewLink[Chunk]()}}
 	switch params := frames.AudioParamsOf(t); {
 	case f.codec == media.AAC && !params.FitsADTS:
 		return nil, ErrTracks
@@ -159,7 +158,7 @@ func (p *Packager) publish() {
 	if len(p.data) == 0 {
 		return
 	}
-	next := &Chunk{Link: chain.New[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
+	next := &Chunk{Link: backlog.NewLink[Chunk](), Bytes: append([]byte(nil), p.data...), Title: p.title, at: p.end}
 	if p.ogg != nil {
 		next.Header = p.ogg.header
 	}
@@ -202,7 +201,7 @@ func (p *Packager) Skip(x *Chunk) *Chunk {
 
 // A Chunk is a run of whole audio frames. All viewers share it, so it must not be modified.
 type Chunk struct {
-	chain.Link[Chunk]
+	backlog.Link[Chunk]
 
 	Bytes []byte
 	Title *NowPlayingTitle

@@ -6,18 +6,18 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/proxy/cgroup"
+	"weir/proxy/host"
 )
 
 // A cpuSampler measures the CPU of this process. It is not safe for concurrent use.
 type cpuSampler struct {
-	group   cgroup.Group
+	group   host.Cgroup
 	quota   float64
 	quotaAt time.Time
 }
 
 func newCPUSampler() func(time.Time) CPUSample {
-	s := &cpuSampler{group: cgroup.Of("cpu")}
+	s := &cpuSampler{group: host.CgroupOf("cpu")}
 	return s.sample
 }
 

@@ -7,7 +7,6 @@ import (
 	"os"
 	"time"
 
-	"weir/proxy/cgroup"
 	"weir/proxy/host"
 )
 
@@ -26,7 +25,7 @@ type resourceSampler struct {
 }
 
 func newSampler() func(time.Time) Utilization {
-	m, memory := &resourceSampler{totalMemory: totalMemory()}, cgroup.Of("memory")
+	m, memory := &resourceSampler{totalMemory: totalMemory()}, host.CgroupOf("memory")
 	return func(now time.Time) Utilization {
 		return Utilization{m.memory(memory), m.files(now)}
 	}
@@ -44,7 +43,7 @@ func totalMemory() int64 {
 
 // memory returns the memory usage in percent: of the fullest cgroup, or without a limit, RSS relative to physical
 // memory. It reads the limits each time, since a container can be resized.
-func (s *resourceSampler) memory(g cgroup.Group) float64 {
+func (s *resourceSampler) memory(g host.Cgroup) float64 {
 	if fraction, isLimited := g.MemoryUsage(cmp.Or(s.totalMemory, math.MaxInt64)); isLimited {
 		return 100 * fraction
 	}

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/proxy/cgroup"
+	"weir/proxy/host"
 	"weir/proxy/proxytest"
 )
 
@@ -26,7 +26,7 @@ func writeGroup(t *testing.T, name, text string) {
 // The sampler follows a limit that changes.
 func TestResizedCgroup(t *testing.T) {
 	root := t.TempDir()
-	s, g := resourceSampler{totalMemory: 1000}, cgroup.Group{Root: root, Path: "/"}
+	s, g := resourceSampler{totalMemory: 1000}, host.Cgroup{Root: root, Path: "/"}
 	writeGroup(t, root+"/memory.current", "100\n")
 	for limit, want := range map[string]float64{"400\n": 25, "200\n": 50} {
 		writeGroup(t, root+"/memory.max", limit)
@@ -42,7 +42,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 	measure, now := newSampler(), time.Now()
 	own := func() float64 { // measure RSS, since other processes affect the cgroup
 		m := resourceSampler{totalMemory: totalMemory()}
-		return m.memory(cgroup.Group{})
+		return m.memory(host.Cgroup{})
 	}
 	first, before := measure(now), own()
 	if first.Memory <= 0 || first.Memory > 100 || first.Files <= 0 || first.Files > 100 {
@@ -71,7 +71,7 @@ func TestSamplerMeasuresProcess(t *testing.T) {
 
 func TestCPUSampler(t *testing.T) {
 	root := t.TempDir()
-	s := cpuSampler{group: cgroup.Group{Root: root, Path: "/pod/edge"}}
+	s := cpuSampler{group: host.Cgroup{Root: root, Path: "/pod/edge"}}
 	now, last := testTime, CPUSample{}
 	f := func(allowed float64) {
 		t.Helper()

@@ -15,7 +15,7 @@ import (
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 )
 
 // Config configures a Deferred list.
@@ -146,7 +146,7 @@ func (r *Deferred) save() error {
 	if orders := r.orders(); len(orders) > 0 {
 		return r.Save(r.File, orders)
 	}
-	return durable.Remove(r.File)
+	return osfile.Remove(r.File)
 }
 
 // orders returns the deferred purges, oldest first.

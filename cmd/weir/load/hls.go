@@ -7,7 +7,6 @@ import (
 	"sync"
 	"time"
 
-	"weir/cmd/weir/answer"
 	"weir/proxy"
 )
 
@@ -195,7 +194,7 @@ func (p *hlsPlayer) finish() (over time.Time) {
 // continues.
 func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
 	audio := &httpClient{
-		url: p.url, http: p.http, buf: make([]byte, answer.ChunkSize), maxLatencies: p.maxLatencies, start: p.start,
+		url: p.url, http: p.http, buf: make([]byte, ChunkSize), maxLatencies: p.maxLatencies, start: p.start,
 	}
 	p.audio.Store(audio)
 	ctx, cancel := context.WithCancel(ctx)

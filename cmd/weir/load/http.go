@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/cmd/weir/answer"
 	"weir/proxy"
 	"weir/proxy/playlist"
 )
@@ -111,7 +110,7 @@ func (c *httpClient) markMilestone(which int) {
 // watch implements client.
 func (c *httpClient) watch(ctx context.Context) error {
 	defer c.http.CloseIdleConnections()
-	c.start, c.buf = time.Now(), make([]byte, answer.ChunkSize)
+	c.start, c.buf = time.Now(), make([]byte, ChunkSize)
 	first, err := c.get(ctx, fetchTarget{url: c.url, playlist: true})
 	switch {
 	case err != nil:
@@ -191,7 +190,7 @@ func (c *httpClient) get(ctx context.Context, w fetchTarget) (g response, err er
 func (c *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
+	idle := time.AfterFunc(IdleTimeout, func() { cancel(ErrIdle) })
 	defer idle.Stop()
 	res, err := c.http.Do(w.request(ctx))
 	if err != nil {
@@ -201,12 +200,12 @@ func (c *httpClient) fetch(ctx context.Context, w fetchTarget) (g response, err 
 		return g, err
 	}
 	defer res.Body.Close()
-	body := answer.NewBody(ctx, res.Body, idle, &answer.RateLimiter{})
+	body := NewBody(ctx, res.Body, idle, &RateLimiter{})
 	if err := w.check(res); err != nil {
 		return g, err
 	}
 	g.url = res.Request.URL
-	if w.playlist && answer.IsPlaylist(res.Header.Get("Content-Type"), g.url.Path) {
+	if w.playlist && IsPlaylist(res.Header.Get("Content-Type"), g.url.Path) {
 		g.playlist, err = c.readPlaylist(body)
 		return g, err
 	}

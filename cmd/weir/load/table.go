@@ -8,8 +8,6 @@ import (
 	"maps"
 	"slices"
 	"text/tabwriter"
-
-	"weir/cmd/weir/answer"
 )
 
 // Print writes the report as a table, or as one line of JSON.
@@ -82,7 +80,7 @@ func (t *reportTable) reasons(r errorCounts) {
 		return cmp.Or(cmp.Compare(r[b], r[a]), cmp.Compare(a, b))
 	})
 	for _, reason := range sorted {
-		t.row("", "%d × %s", r[reason], answer.Printable(reason))
+		t.row("", "%d × %s", r[reason], Printable(reason))
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
 	"weir/proxy/httprule"
-	"weir/proxy/localfile"
+	"weir/proxy/osfile"
 	"weir/proxy/playlist"
 )
 
@@ -119,7 +119,7 @@ func (h handler) find(urlPath string) (file *os.File, info fs.FileInfo, lacksSla
 
 // open opens the regular file at a clean, rooted path.
 func (h handler) open(name string) (*os.File, fs.FileInfo, error) {
-	file, info, err := localfile.Open(h.dir, cmp.Or(name[1:], "."), func(string) bool { return true })
+	file, info, err := osfile.OpenPublic(h.dir, cmp.Or(name[1:], "."), func(string) bool { return true })
 	if err == nil && info.IsDir() {
 		file.Close() //nolint:errcheck // it is only read
 		return nil, nil, errDirectory
@@ -131,7 +131,7 @@ func statusOf(err error) int {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return http.StatusForbidden
-	case localfile.IsOutage(err):
+	case osfile.IsOutage(err):
 		return http.StatusInternalServerError
 	}
 	return http.StatusNotFound

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/internal/simulated"
+	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
 )
 
@@ -150,7 +150,7 @@ func (x *mishap) startEdges(s *replicas) (edges []*edge) {
 	for n, o := range origins {
 		o.handler = func(w http.ResponseWriter, req *http.Request) { s.serve(context.Background(), w, req, n) }
 	}
-	peers := simulated.Cluster{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.Edges]}
+	peers := cluster.Simulation{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.Edges]}
 	listeners := map[string]*proxytest.PipeListener{}
 	peers.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return listeners[addr].Dial() }
 	for _, peers.Self = range peers.Edges {

@@ -17,7 +17,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/cluster"
-	"weir/proxy/internal/simulated"
 	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 	"weir/proxy/search"
@@ -185,7 +184,7 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 	if x.declared != nil {
 		args = append(args, "-rule", streamFolder+"#credential="+strings.Join(x.declared, ",credential="))
 	}
-	peers := simulated.Cluster{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.edges]}
+	peers := cluster.Simulation{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}[:x.edges]}
 	listeners := map[string]*proxytest.PipeListener{}
 	peers.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return listeners[addr].Dial() }
 	for _, peers.Self = range peers.Edges {
@@ -203,7 +202,7 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 }
 
 // join makes e an edge of a cluster, and returns its listener for the others.
-func (e *edge) join(peers simulated.Cluster) *proxytest.PipeListener {
+func (e *edge) join(peers cluster.Simulation) *proxytest.PipeListener {
 	e.env.Upstream = cluster.Simulate(peers, e)
 	l, peer := proxytest.NewPipeListener(), proxy.Viewer{Addr: netip.MustParseAddrPort("10.0.0.9:1"), Peer: true}
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/internal/simulated"
+	"weir/proxy/cluster"
 	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 )
@@ -123,7 +123,7 @@ func withRoutedCluster(t *testing.T, origins int, older []int, f func(*routedClu
 				fmt.Fprint(w, "media")
 			}
 		}
-		peers := simulated.Cluster{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}}
+		peers := cluster.Simulation{Edges: []string{"10.0.0.1", "10.0.0.2", "10.0.0.3"}}
 		listeners := map[string]*proxytest.PipeListener{}
 		peers.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return listeners[addr].Dial() }
 		for i, name := range peers.Edges {

@@ -9,13 +9,13 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/chain"
 	"weir/splitter/flow"
+	"weir/splitter/internal/format/backlog"
 )
 
 // A testChunk is one chunk of a synthetic stream.
 type testChunk struct {
-	chain.Link[testChunk]
+	backlog.Link[testChunk]
 	bytes []byte
 }
 
@@ -47,7 +47,7 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	proxytest.Must(t, err)
 	conn := &countingConn{TCPConn: accepted.(*net.TCPConn)}
 
-	first := &testChunk{chain.New[testChunk](), []byte("first")}
+	first := &testChunk{backlog.NewLink[testChunk](), []byte("first")}
 	out := NewStreamConn(conn, proxytest.Timeout)
 	v := ChainViewer[*testChunk]{
 		Group: group, Conn: &out, Write: func(b *testChunk) error { return out.Send(b.bytes) },
@@ -63,7 +63,7 @@ func TestOrderAcrossWorkerHandover(t *testing.T) {
 	want := bytes.NewBufferString("first")
 	tail := first
 	add := func(size int) {
-		next := &testChunk{chain.New[testChunk](), bytes.Repeat([]byte{byte(want.Len())}, size)}
+		next := &testChunk{backlog.NewLink[testChunk](), bytes.Repeat([]byte{byte(want.Len())}, size)}
 		want.Write(next.bytes)
 		tail.Add(next)
 		tail = next

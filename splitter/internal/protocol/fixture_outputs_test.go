@@ -16,6 +16,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol/hls"
@@ -23,7 +24,6 @@ import (
 	"weir/splitter/internal/protocol/progressive"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/web"
-	"weir/splitter/still"
 )
 
 const (
@@ -38,14 +38,14 @@ type outputEdge struct {
 	feeds    *live.Registry
 	router   *web.Router
 	gate     *proxytest.FakeAdmitter
-	decoder  *still.Decoder // has no program
+	decoder  *ffmpeg.Decoder // has no program
 	warnings *observer.ObservedLogs
 }
 
 // startOutputs starts an edge whose camera has the given m= sections, and calls send for each frame interval.
 func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, frame int)) *outputEdge {
 	core, warnings := observer.New(zap.WarnLevel)
-	e := &outputEdge{t: t, gate: &proxytest.FakeAdmitter{}, decoder: still.New(""), warnings: warnings}
+	e := &outputEdge{t: t, gate: &proxytest.FakeAdmitter{}, decoder: ffmpeg.NewDecoder(""), warnings: warnings}
 	pull := func(ctx context.Context, f *live.Feed) error {
 		flow, lastVideo := f.Attach(proxytest.ParseSDP(t, "v=0\ns=-\n"+media)), time.Time{}
 		camera := proxytest.NewCamera(func(track int, pkt []byte, now time.Time) {

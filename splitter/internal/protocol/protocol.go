@@ -39,7 +39,6 @@ import (
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 	"weir/splitter/multicast"
-	"weir/splitter/still"
 )
 
 // A registration describes what one protocol package contributes. Every field is optional.
@@ -241,7 +240,7 @@ type Dependencies struct {
 	VOD        *vod.Library       // may be nil
 	Timeshift  *timeshift.Archive // nil without -timeshift.dir and a cluster
 	Elector    *election.SenderElector
-	Decoder    *still.Decoder
+	Decoder    *ffmpeg.Decoder
 	Converters *ffmpeg.Pool
 
 	UDP       *netio.RTPSocketPair // may be nil

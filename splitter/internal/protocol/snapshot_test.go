@@ -17,11 +17,11 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/web"
-	"weir/splitter/still"
 )
 
 // onlySources is an upstream at which every path is a configured source.
@@ -84,7 +84,7 @@ func TestFailedSnapshotPassesOnTheMessageOfFFmpeg(t *testing.T) {
 	proxytest.Must(t, os.WriteFile(program, []byte("#!/bin/sh\necho "+message+" >&2; exit 1"), 0o755))
 	synctest.Test(t, func(t *testing.T) {
 		e := startOutputs(t, sdpGoodH264, sendH264(10))
-		*e.decoder = *still.New(program)
+		*e.decoder = *ffmpeg.NewDecoder(program)
 		for range 3 {
 			w := httptest.NewRecorder()
 			e.router.ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/cam/snapshot.jpg", nil))

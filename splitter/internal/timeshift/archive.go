@@ -17,9 +17,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/diskspace"
 	"weir/proxy/event"
-	"weir/proxy/filelock"
+	"weir/proxy/host"
+	"weir/proxy/osfile"
 	"weir/splitter/internal/loadcache"
 )
 
@@ -137,14 +137,14 @@ func (f *localFile) canDelete() bool { return !f.isBusy && time.Now().After(f.de
 // New locks and reads the directory, which it creates if necessary. If it is not available, Run waits for it.
 func New(cfg Config) (*Archive, error) {
 	a := &Archive{
-		cfg: cfg, locked: make(chan struct{}), disk: disk{(*os.File).Write, file.seal, diskspace.Of},
+		cfg: cfg, locked: make(chan struct{}), disk: disk{(*os.File).Write, file.seal, host.DiskSpace},
 		indexes:  loadcache.New[*index](indexCacheSize, cfg.Log),
 		contents: loadcache.New[*[]byte](segmentCacheSize, cfg.Log),
 		streams:  map[string]*stream{}, views: map[string]*view{}, changes: time.Now().UnixNano(),
 	}
 	a.closing, a.refuse = context.WithCancel(context.Background())
 	a.budget.Store(cfg.Budget)
-	if err := a.open(); errors.Is(err, filelock.ErrInUse) {
+	if err := a.open(); errors.Is(err, osfile.ErrInUse) {
 		return nil, fmt.Errorf("time-shift directory %s: %w", cfg.Dir, err)
 	}
 	if cfg.Metrics != nil {
@@ -161,7 +161,7 @@ func (a *Archive) open() error {
 	if a.cfg.IsSuccessor {
 		return nil
 	}
-	return a.acquire(filelock.Lock)
+	return a.acquire(osfile.Lock)
 }
 
 // acquire takes over the directory.
@@ -356,11 +356,11 @@ func (a *Archive) own(ctx context.Context) {
 func (a *Archive) awaitLock() bool {
 	a.load(false) //nolint:errcheck // acquire reports it
 	for began := time.Now(); ; {
-		err, interval := a.acquire(filelock.TryLock), lockPollInterval
+		err, interval := a.acquire(osfile.TryLock), lockPollInterval
 		if err == nil {
 			return true
 		}
-		if !errors.Is(err, filelock.ErrInUse) || time.Since(began) > 2*yieldTimeout {
+		if !errors.Is(err, osfile.ErrInUse) || time.Since(began) > 2*yieldTimeout {
 			a.report("the time-shift directory is not available; nothing is recorded until it is", err)
 			a.update(func() { a.openErr = err })
 			interval = tidyInterval

@@ -18,7 +18,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/event"
-	"weir/proxy/filelock"
+	"weir/proxy/osfile"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
 )
@@ -506,7 +506,7 @@ func TestUpgradeHandsTheDirectoryOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		cfg := Config{Dir: t.TempDir(), Window: func(string) time.Duration { return time.Hour }}
 		old := startArchive(t, 0, cfg)
-		if _, err := New(cfg); !errors.Is(err, filelock.ErrInUse) {
+		if _, err := New(cfg); !errors.Is(err, osfile.ErrInUse) {
 			t.Errorf("opening a directory that is in use: %v", err)
 		}
 		w, stuck := old.writer("/tv"), old.writer("/stuck")

@@ -14,8 +14,8 @@ import (
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/timeline"
 	"weir/splitter/internal/format/tsrtp"
-	"weir/splitter/internal/format/wallclock"
 	"weir/splitter/internal/live"
 	"weir/splitter/mpegts"
 )
@@ -130,7 +130,7 @@ type transportCutter struct {
 	tables   mpegts.TableTracker
 	timeline frames.TimestampUnwrapper
 	at       time.Duration // the send time of the last packet
-	clock    wallclock.Mapper
+	clock    timeline.Mapper
 
 	ts       []byte // the open segment
 	start    time.Duration

@@ -18,7 +18,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/host"
-	"weir/proxy/localfile"
+	"weir/proxy/osfile"
 	"weir/proxy/pathrule"
 	"weir/proxy/search"
 	"weir/splitter/internal/format/manifest"
@@ -74,13 +74,13 @@ func nameOf(fileURL string) string {
 // the folder. These rules apply to the target of a symbolic link too.
 func (f localFolder) open(name string) (*os.File, fs.FileInfo, error) {
 	isMedia := func(name string) bool { return formatOf(name).contentType != "" }
-	file, info, err := localfile.Open(string(f), name, isMedia)
+	file, info, err := osfile.OpenPublic(string(f), name, isMedia)
 	switch {
 	case err == nil:
 		return file, info, nil
 	case errors.Is(err, fs.ErrPermission):
 		return nil, nil, asset.FormatError("the edge has no permission to read the file")
-	case localfile.IsOutage(err):
+	case osfile.IsOutage(err):
 		return nil, nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: err}
 	}
 	return nil, nil, errNoAsset

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/localfile"
+	"weir/proxy/osfile"
 	"weir/splitter/internal/page"
 )
 
@@ -173,7 +173,7 @@ func (m *mount) candidate(name string, mode fs.FileMode) (f listedFile, ok bool)
 	below, hasPrefix := strings.CutPrefix(name, prefix)
 	wildcard, hasSuffix := strings.CutSuffix(below, suffix)
 	switch {
-	case !hasPrefix || below == "" || localfile.IsHidden(name):
+	case !hasPrefix || below == "" || osfile.IsHidden(name):
 		return f, false
 	case mode.IsDir():
 		f.Type, f.Path, f.Name = page.SubfolderEntry, m.pathPrefix+below, path.Base(below)

@@ -23,7 +23,7 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/cgroup"
+	"weir/proxy/host"
 	"weir/proxy/proxytest"
 )
 
@@ -78,7 +78,7 @@ func (c *crowd) rush(b *testing.B, capacity, times float64) {
 // newCPUGroup creates a cgroup with a quota of crowdCores, and returns the file that lists its processes. They must end
 // before its cleanup.
 func newCPUGroup(b *testing.B) (procs string) {
-	own := cgroup.Of("cpu")
+	own := host.CgroupOf("cpu")
 	parent, quota := own.Root, "cpu.max" // in version 2, only the root may have both processes and children
 	if own.V1 {
 		parent, quota = own.Root+own.Path, "cpu.cfs_quota_us"

@@ -14,7 +14,6 @@ import (
 	"weir/passthrough"
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/declaration"
 	"weir/proxy/manifest"
 	"weir/proxy/playlist"
 	"weir/proxy/stream"
@@ -27,7 +26,7 @@ const StateVOD stream.State = "vod"
 type proxiedStream struct {
 	path string
 	admission.Audience
-	declaration.Stream
+	stream.Declaration
 	manifest.Health
 	origins        []string
 	isRTSP, isHTTP bool
@@ -69,7 +68,7 @@ func (s *Server) relayedRTSP() map[string]proxiedStream {
 	for _, session := range relay.Status().(passthrough.Status).Sessions {
 		origins := append(all[session.Path].origins, session.Origin)
 		all[session.Path] = proxiedStream{
-			Stream: declared[session.Path], Health: manifest.Health{Reception: received[session.Path]},
+			Declaration: declared[session.Path], Health: manifest.Health{Reception: received[session.Path]},
 			origins: origins, isRTSP: true,
 		}
 	}
@@ -96,7 +95,7 @@ func (s *Server) servingOrigins() map[string][]string {
 func (s *Server) addHTTP(p *proxiedStream, serving map[string][]string) {
 	p.isHTTP, p.isCutOff = true, !p.isRTSP
 	if declared := s.cfg.Gate.Declaration(p.path); declared.HLS != "" || declared.DASH != "" {
-		p.Stream = declared
+		p.Declaration = declared
 	} else if p.isFile() {
 		p.IsVOD = p.kind() == KindCached || !playlist.MayBeContinuous(p.path)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy/httprule"
-	"weir/proxy/localfile"
+	"weir/proxy/osfile"
 	"weir/proxy/pathrule"
 )
 
@@ -94,7 +94,7 @@ func (c *Config) servedSecretWarnings() (all []string) {
 		file := c.Flags.Lookup(name).Value.String()
 		serves := func(folder string) bool {
 			relative, err := filepath.Rel(realPath(folder), realPath(file))
-			return err == nil && !localfile.IsHidden(filepath.ToSlash(relative))
+			return err == nil && !osfile.IsHidden(filepath.ToSlash(relative))
 		}
 		if file != "" && slices.ContainsFunc(folders, serves) {
 			all = append(all, fmt.Sprintf("-%s %s is in the folder of a file:// origin, which serves it to viewers; "+

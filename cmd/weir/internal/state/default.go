@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/filelock"
 	"weir/proxy/inherit"
+	"weir/proxy/osfile"
 )
 
 // sourcesName is the name of the file Sources in a default directory.
@@ -31,7 +31,7 @@ func OpenDefault(addrs []string, inherited *inherit.State, log *zap.Logger) *Sto
 		if err = s.open(); err == nil {
 			return s
 		}
-		if !errors.Is(err, filelock.ErrInUse) {
+		if !errors.Is(err, osfile.ErrInUse) {
 			break
 		}
 	}
@@ -49,7 +49,7 @@ func (s *Store) open() error {
 		}
 	}
 	err := s.flush()
-	if errors.Is(err, filelock.ErrInUse) {
+	if errors.Is(err, osfile.ErrInUse) {
 		return fmt.Errorf("%s: %w", filepath.Dir(s.path), err)
 	}
 	s.report(err)

@@ -12,7 +12,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 	"weir/proxy/textfile"
 )
 
@@ -32,9 +32,9 @@ func (s *Store) existingFiles() []File {
 // replace atomically and durably replaces a file, or removes it if content is nil.
 func (s *Store) replace(f File, content []byte) error {
 	if content == nil {
-		return durable.Remove(s.name(f))
+		return osfile.Remove(s.name(f))
 	}
-	return durable.WriteFile(s.name(f), fmt.Sprint(s.path, ".tmp", rand.Uint32()), content)
+	return osfile.WriteFile(s.name(f), fmt.Sprint(s.path, ".tmp", rand.Uint32()), content)
 }
 
 // RemoveTempFiles deletes the copies, passwords included, that a crash during a write left behind. No other process

@@ -22,9 +22,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/alert"
-	"weir/proxy/durable"
-	"weir/proxy/filelock"
 	"weir/proxy/inherit"
+	"weir/proxy/osfile"
 	"weir/proxy/textfile"
 )
 
@@ -182,11 +181,11 @@ func (s *Store) flush() (err error) {
 	if s.hasUnreadFiles() {
 		return errUnread
 	}
-	if err := durable.MkdirAll(filepath.Dir(s.path)); err != nil {
+	if err := osfile.MkdirAll(filepath.Dir(s.path)); err != nil {
 		return err
 	}
 	if s.awaitsLock() {
-		s.lock, err = s.inherited.Lock(s.name(lockFile), filelock.Lock)
+		s.lock, err = s.inherited.Lock(s.name(lockFile), osfile.Lock)
 		if err != nil {
 			return err
 		}

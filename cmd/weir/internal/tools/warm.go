@@ -16,8 +16,8 @@ import (
 
 	"github.com/schollz/progressbar/v3"
 
-	"weir/cmd/weir/answer"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/load"
 	"weir/proxy"
 	"weir/proxy/textfile"
 )
@@ -36,7 +36,7 @@ type cacheWarmer struct {
 	edge     *url.URL
 	parallel int
 	follow   bool
-	limiter  answer.RateLimiter
+	limiter  load.RateLimiter
 	client   *http.Client
 
 	listed atomic.Int64 // URLs read from the arguments and lists

@@ -15,8 +15,8 @@ import (
 
 	"github.com/dunglas/httpsfv"
 
-	"weir/cmd/weir/answer"
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/load"
 	"weir/proxy"
 	"weir/proxy/playlist"
 )
@@ -118,13 +118,13 @@ func (w *cacheWarmer) fetch(ctx context.Context, e warmJob) (f warmResult) {
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	idle := time.AfterFunc(answer.IdleTimeout, func() { cancel(answer.ErrIdle) })
+	idle := time.AfterFunc(load.IdleTimeout, func() { cancel(load.ErrIdle) })
 	defer idle.Stop()
 	res, err := w.client.Do(w.request(ctx, e.url))
 	if err == nil {
 		defer res.Body.Close()
 		f.status = parseCacheStatus(res.Header)
-		err = w.consume(&f, res, answer.NewBody(ctx, res.Body, idle, &w.limiter))
+		err = w.consume(&f, res, load.NewBody(ctx, res.Body, idle, &w.limiter))
 	}
 	if err != nil {
 		f.err = cli.WithDialHint(ctx, err, "is the edge running, and is -edge right?")
@@ -146,7 +146,7 @@ func (w *cacheWarmer) consume(f *warmResult, res *http.Response, body io.Reader)
 		return errors.New(res.Status)
 	}
 	var list bytes.Buffer
-	if w.follow && f.depth < 2 && answer.IsPlaylist(res.Header.Get("Content-Type"), f.url.Path) {
+	if w.follow && f.depth < 2 && load.IsPlaylist(res.Header.Get("Content-Type"), f.url.Path) {
 		f.bytes, err = io.Copy(&list, io.LimitReader(body, playlist.MaxSize))
 		if err != nil {
 			return err

@@ -12,7 +12,6 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
 	"weir/proxy/rtp"
-	"weir/splitter/chain"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
@@ -36,7 +35,7 @@ const (
 
 // A Burst is a run of tags. All viewers share it, so it must not be modified.
 type Burst struct {
-	chain.Link[Burst]
+	backlog.Link[Burst]
 
 	Bytes  []byte  // as in a file; see Tags
 	Config *Config // the pointer changes when the configuration does
@@ -150,7 +149,7 @@ var (
 
 // NewPackager returns a packager for a flow with the given tracks.
 func NewPackager(tracks []media.Track) (*Packager, error) {
-	p := &Packager{tail: &Burst{Link: chain.New[Burst]()}}
+	p := &Packager{tail: &Burst{Link: backlog.NewLink[Burst]()}}
 	p.tracker = backlog.New(p.tail, (*Burst).position, (*Burst).Relink)
 	if t := media.Select(tracks, media.Video, media.Is(media.H264, media.H265, media.AV1)); t != nil {
 		p.video = &videoOutput{Track: *t, codec: videoFourCCs[t.Codec]}
@@ -356,7 +355,7 @@ func (p *Packager) publish() {
 
 // newBurst returns a burst with a copy of p.buf, and room for more bytes.
 func (p *Packager) newBurst(more int) *Burst {
-	b := &Burst{Link: chain.New[Burst](), pooled: backlog.NewBuffer(len(p.buf) + more)}
+	b := &Burst{Link: backlog.NewLink[Burst](), pooled: backlog.NewBuffer(len(p.buf) + more)}
 	b.Bytes = append(b.pooled.Bytes, p.buf...)
 	return b
 }

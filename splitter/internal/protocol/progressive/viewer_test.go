@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/chain"
+	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -38,7 +38,7 @@ func TestSkipInTSIsMarked(t *testing.T) {
 	var bursts []*mpegts.PacketBurst
 	for i := range 5 {
 		packet := []byte{tsrtp.SyncByte, 0x41, 0, 0x10 | byte(i), tsrtp.PacketSize - 1: 0}
-		if bursts = append(bursts, &mpegts.PacketBurst{Link: chain.New[mpegts.PacketBurst](), Bytes: packet}); i > 0 {
+		if bursts = append(bursts, &mpegts.PacketBurst{Link: backlog.NewLink[mpegts.PacketBurst](), Bytes: packet}); i > 0 {
 			bursts[i-1].Add(bursts[i])
 		}
 	}

@@ -12,7 +12,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/alert"
 	"weir/splitter/internal/ffmpeg"
-	"weir/splitter/still"
 )
 
 // maxFailures is how many streams and files with a failed JPEG are remembered.
@@ -20,7 +19,7 @@ const maxFailures = 100
 
 // A jpegDecoder makes JPEGs, and reports the failures of ffmpeg to operators.
 type jpegDecoder struct {
-	still    *still.Decoder
+	still    *ffmpeg.Decoder
 	log      *zap.Logger
 	failures simplelru.LRUCache[string, failure] // the latest, by path
 }
@@ -32,7 +31,7 @@ type failure struct {
 
 func (f failure) isRecent() bool { return time.Since(f.at) < ffmpeg.FailureTTL }
 
-func newJPEGDecoder(d *still.Decoder, log *zap.Logger) *jpegDecoder {
+func newJPEGDecoder(d *ffmpeg.Decoder, log *zap.Logger) *jpegDecoder {
 	failures, _ := lru.New[string, failure](maxFailures) // fails only for a size below 1
 	return &jpegDecoder{d, log, failures}
 }
@@ -40,7 +39,7 @@ func newJPEGDecoder(d *still.Decoder, log *zap.Logger) *jpegDecoder {
 // decode converts a keyframe of the stream or file at path. It logs only the first of a series of failures.
 func (d *jpegDecoder) decode(ctx context.Context, path string, mp4 []byte) ([]byte, error) {
 	jpeg, err := d.still.JPEG(ctx, mp4)
-	if err == nil || ctx.Err() != nil || errors.Is(err, still.ErrNoDecoder) {
+	if err == nil || ctx.Err() != nil || errors.Is(err, ffmpeg.ErrNoDecoder) {
 		return jpeg, err
 	}
 	if last, _ := d.failures.Peek(path); !last.isRecent() {

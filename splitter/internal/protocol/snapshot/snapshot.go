@@ -28,7 +28,6 @@ import (
 	"weir/splitter/internal/remux"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
-	"weir/splitter/still"
 )
 
 // The suffixes of the previews.
@@ -44,8 +43,8 @@ type Config struct {
 	Feeds   *live.Registry
 	Router  *web.Router
 	Admin   *http.ServeMux
-	Decoder *still.Decoder // makes JPEGs
-	VOD     *vod.Library   // may be nil
+	Decoder *ffmpeg.Decoder // makes JPEGs
+	VOD     *vod.Library    // may be nil
 	Log     *zap.Logger
 }
 
@@ -292,7 +291,7 @@ func awaitKeyframe(ctx context.Context, f *live.Feed, decoder *jpegDecoder) (ima
 
 func (s server) refuse(w http.ResponseWriter, err error) {
 	switch r, isRefusal := errors.AsType[*proxy.Refusal](err); {
-	case errors.Is(err, still.ErrNoDecoder):
+	case errors.Is(err, ffmpeg.ErrNoDecoder):
 		http.Error(w, "JPEG snapshots need ffmpeg on this edge (-ffmpeg). Use snapshot.mp4 instead.",
 			http.StatusNotFound)
 	case isRefusal && r.Reason == proxy.UnsupportedCodec:

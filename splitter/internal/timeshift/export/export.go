@@ -20,7 +20,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/event"
-	"weir/proxy/filelock"
+	"weir/proxy/osfile"
 	"weir/proxy/stream"
 	"weir/splitter/internal/timeshift"
 )
@@ -114,14 +114,14 @@ func (e *Exporter) Run(ctx context.Context) {
 // acquire waits for the old process of an upgrade, and loads the ledger. It returns nil if ctx is done first.
 func (e *Exporter) acquire(ctx context.Context) (lock *os.File) {
 	for ; ctx.Err() == nil; proxy.Sleep(ctx, pollInterval/10) {
-		lock, err := filelock.TryLock(filepath.Join(e.cfg.StateDir, lockName))
+		lock, err := osfile.TryLock(filepath.Join(e.cfg.StateDir, lockName))
 		if err == nil {
 			if err = e.load(); err == nil {
 				return lock
 			}
 			err = errors.Join(err, lock.Close())
 		}
-		if !errors.Is(err, filelock.ErrInUse) {
+		if !errors.Is(err, osfile.ErrInUse) {
 			e.update(func() { e.problem = err })
 		}
 	}

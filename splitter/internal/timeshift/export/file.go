@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/diskspace"
-	"weir/proxy/durable"
 	"weir/proxy/event"
+	"weir/proxy/host"
+	"weir/proxy/osfile"
 	"weir/splitter/hls"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/replay"
@@ -110,10 +110,10 @@ func writeClip(ctx context.Context, name string, clip *replay.Clip) error {
 	if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) { // a crash leaves one
 		return err
 	}
-	if free, _ := diskspace.Of(dir); free < clip.Size {
+	if free, _ := host.DiskSpace(dir); free < clip.Size {
 		return fmt.Errorf("writing %d bytes to %s: %w", clip.Size, dir, syscall.ENOSPC)
 	}
-	defer durable.SyncDir(dir) //nolint:errcheck // a lost temporary file is written again
+	defer osfile.SyncDir(dir) //nolint:errcheck // a lost temporary file is written again
 	return writeFile(name, clip.NewReader(ctx, func(int) {}))
 }
 
@@ -147,7 +147,7 @@ func (e *Exporter) publish(j *job) error {
 		e.update(func() { j.Staged = nil }) // it is written again
 		return errors.Join(err, e.save())
 	}
-	durable.SyncDir(filepath.Dir(f.Name)) //nolint:errcheck // the file already has its name
+	osfile.SyncDir(filepath.Dir(f.Name)) //nolint:errcheck // the file already has its name
 	e.update(func() {
 		j.markDone(f.Ranges)
 		j.Staged, j.LastFile = nil, f.Name

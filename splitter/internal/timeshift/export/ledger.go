@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"weir/proxy/durable"
+	"weir/proxy/osfile"
 )
 
 const (
@@ -113,7 +113,7 @@ func (e *Exporter) save() error {
 		return err
 	}
 	name := filepath.Join(e.cfg.StateDir, ledgerName)
-	if err := durable.WriteFile(name, name+tempSuffix, text); err != nil {
+	if err := osfile.WriteFile(name, name+tempSuffix, text); err != nil {
 		return err
 	}
 	e.saved = text

@@ -1,4 +1,4 @@
-package cgroup
+package host
 
 import (
 	"math"
@@ -26,7 +26,7 @@ func (h hierarchy) write(pairs ...string) {
 	}
 }
 
-func (h hierarchy) group(path string) Group { return Group{V1: h.isV1, Root: h.root, Path: path} }
+func (h hierarchy) group(path string) Cgroup { return Cgroup{V1: h.isV1, Root: h.root, Path: path} }
 
 // wantMemory checks a group on a machine of 1,000 bytes.
 func (h hierarchy) wantMemory(path string, limit int64, usage float64) {
@@ -69,7 +69,7 @@ func TestCPUQuota(t *testing.T) {
 	v2.write("a/cpu.max", "50000 100000", "a/b/cpu.max", "max 100000", "a/c/cpu.max", "200000 100000")
 	v1.write("x/cpu.cfs_quota_us", "150000", "x/cpu.cfs_period_us", "100000",
 		"y/cpu.cfs_quota_us", "-1", "y/cpu.cfs_period_us", "100000")
-	for g, want := range map[Group]float64{
+	for g, want := range map[Cgroup]float64{
 		v2.group("/none"): math.Inf(1), v2.group("/a"): 0.5, v2.group("/a/b"): 0.5, v2.group("/a/c"): 0.5,
 		v1.group("/x"): 1.5, v1.group("/y"): math.Inf(1),
 	} {

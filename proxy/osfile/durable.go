@@ -1,5 +1,5 @@
 // Package durable changes files so that the change survives a power loss once the call has returned.
-package durable
+package osfile
 
 import (
 	"errors"

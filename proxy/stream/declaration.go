@@ -1,5 +1,6 @@
-// Package declaration describes the streams whose media Weir does not parse, by what their manifests or SDP declare.
-package declaration
+package stream
+
+// This file describes the streams whose media Weir does not parse, by what their manifests or SDP declare.
 
 import (
 	"cmp"
@@ -9,34 +10,33 @@ import (
 
 	"weir/proxy/playlist"
 	"weir/proxy/sdp"
-	"weir/proxy/stream"
 )
 
-// maxTracks limits Stream.Tracks.
+// maxTracks limits Declaration.Tracks.
 const maxTracks = 16
 
-// A Stream is what is known of a cached or relayed stream.
-type Stream struct {
+// A Declaration is what is known of a cached or relayed stream.
+type Declaration struct {
 	HLS, DASH string // the paths of its manifests
 	IsVOD     bool
 	Bitrate   int64 // the highest; 0 if none is declared
-	Tracks    []stream.Track
+	Tracks    []Track
 
 	isMultivariant bool // of HLS
 }
 
-// FromSDP describes an RTSP stream.
-func FromSDP(session *sdp.Session) Stream {
-	s := Stream{IsVOD: session.IsVOD(), Bitrate: int64(session.BitRate())}
+// DeclarationOfSDP describes an RTSP stream.
+func DeclarationOfSDP(session *sdp.Session) Declaration {
+	s := Declaration{IsVOD: session.IsVOD(), Bitrate: int64(session.BitRate())}
 	for _, m := range session.Media {
 		if m.IsPlayable() {
-			s.addTrack(stream.Track{Type: m.Type, Codec: cmp.Or(codecs[strings.ToLower(m.Encoding)].name, m.Encoding)})
+			s.addTrack(Track{Type: m.Type, Codec: cmp.Or(codecs[strings.ToLower(m.Encoding)].name, m.Encoding)})
 		}
 	}
 	return s
 }
 
-func (s *Stream) addHLS(path string, h *playlist.HLS) {
+func (s *Declaration) addHLS(path string, h *playlist.HLS) {
 	if h.Multivariant {
 		s.HLS, s.isMultivariant = path, true
 		s.setVariants(h.Variants)
@@ -48,13 +48,13 @@ func (s *Stream) addHLS(path string, h *playlist.HLS) {
 	}
 }
 
-func (s *Stream) addMPD(path string, d *playlist.DASH) {
+func (s *Declaration) addMPD(path string, d *playlist.DASH) {
 	s.setVariants(d.Representations)
 	s.DASH, s.IsVOD, s.Bitrate = path, !d.Live, d.Bandwidth
 }
 
 // setVariants sets the tracks, with the largest video first.
-func (s *Stream) setVariants(variants []playlist.Variant) {
+func (s *Declaration) setVariants(variants []playlist.Variant) {
 	s.Tracks, s.Bitrate = nil, 0
 	for _, v := range variants {
 		s.Bitrate = max(s.Bitrate, v.Bandwidth)
@@ -64,17 +64,17 @@ func (s *Stream) setVariants(variants []playlist.Variant) {
 			}
 		}
 	}
-	slices.SortStableFunc(s.Tracks, func(a, b stream.Track) int { return cmp.Compare(b.Height, a.Height) })
+	slices.SortStableFunc(s.Tracks, func(a, b Track) int { return cmp.Compare(b.Height, a.Height) })
 }
 
-func (s *Stream) addTrack(t stream.Track) {
+func (s *Declaration) addTrack(t Track) {
 	if len(s.Tracks) < maxTracks && !slices.Contains(s.Tracks, t) {
 		s.Tracks = append(s.Tracks, t)
 	}
 }
 
 // trackOf describes one codec of a variant. The type is empty if nothing is declared.
-func trackOf(id, resolution string) stream.Track {
+func trackOf(id, resolution string) Track {
 	fourCC, _, _ := strings.Cut(id, ".")
 	c := cmp.Or(codecs[id], codecs[fourCC])
 	switch {
@@ -84,7 +84,7 @@ func trackOf(id, resolution string) stream.Track {
 	case resolution != "":
 		c.kind = "video"
 	}
-	t := stream.Track{Type: c.kind, Codec: c.name}
+	t := Track{Type: c.kind, Codec: c.name}
 	if t.Type == "video" {
 		fmt.Sscanf(resolution, "%dx%d", &t.Width, &t.Height) //nolint:errcheck // 0 means unknown
 	}

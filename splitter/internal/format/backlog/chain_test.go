@@ -1,4 +1,4 @@
-package chain
+package backlog
 
 import (
 	"context"
@@ -14,7 +14,7 @@ type item struct {
 // All waiting readers receive every item, up to the end of the list.
 func TestChain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		first := &item{Link: New[item]()}
+		first := &item{Link: NewLink[item]()}
 		sums := make(chan int)
 		for range 3 {
 			go func() {
@@ -31,7 +31,7 @@ func TestChain(t *testing.T) {
 		}
 		tail := first
 		for n := range 5 {
-			next := &item{New[item](), n}
+			next := &item{NewLink[item](), n}
 			tail.Add(next)
 			tail = next
 		}

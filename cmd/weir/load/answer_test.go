@@ -1,4 +1,4 @@
-package answer
+package load
 
 import (
 	"context"
@@ -6,11 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"go.uber.org/goleak"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 func TestRateLimiterIsSharedByReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

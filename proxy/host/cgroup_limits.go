@@ -1,4 +1,4 @@
-package cgroup
+package host
 
 import (
 	"math"
@@ -9,7 +9,7 @@ import (
 )
 
 // CPUQuota returns the number of CPUs that the cgroup and its ancestors allow, or +Inf if none has a quota.
-func (g Group) CPUQuota() float64 {
+func (g Cgroup) CPUQuota() float64 {
 	n := math.Inf(1)
 	for dir := range g.Dirs() {
 		var quota, period int64
@@ -26,7 +26,7 @@ func (g Group) CPUQuota() float64 {
 }
 
 // MemoryLimit returns the lowest memory limit of the cgroup and its ancestors in bytes, or math.MaxInt64.
-func (g Group) MemoryLimit() int64 {
+func (g Cgroup) MemoryLimit() int64 {
 	limit := int64(math.MaxInt64)
 	for dir := range g.Dirs() {
 		limit = min(limit, g.memoryLimitOf(dir))
@@ -36,7 +36,7 @@ func (g Group) MemoryLimit() int64 {
 
 // MemoryUsage compares the cgroup and each of its ancestors with its own limit, and returns the highest fraction that
 // is in use. It reports whether any has a limit below the machine's memory, which is in bytes.
-func (g Group) MemoryUsage(machine int64) (fraction float64, isLimited bool) {
+func (g Cgroup) MemoryUsage(machine int64) (fraction float64, isLimited bool) {
 	for dir := range g.Dirs() {
 		if limit := g.memoryLimitOf(dir); limit < machine {
 			fraction = max(fraction, float64(g.memoryUsedBy(dir))/float64(limit))
@@ -46,7 +46,7 @@ func (g Group) MemoryUsage(machine int64) (fraction float64, isLimited bool) {
 	return fraction, isLimited
 }
 
-func (g Group) memoryLimitOf(dir string) int64 {
+func (g Cgroup) memoryLimitOf(dir string) int64 {
 	names := []string{"/memory.max", "/memory.high"} // above the latter, the kernel throttles
 	if g.V1 {
 		names = []string{"/memory.limit_in_bytes"}
@@ -62,7 +62,7 @@ func (g Group) memoryLimitOf(dir string) int64 {
 
 // memoryUsedBy leaves out what the kernel can reclaim: the page cache and, where it is reported, cached inodes. That
 // includes active pages, or a node that serves from its disk cache would always look full.
-func (g Group) memoryUsedBy(dir string) int64 {
+func (g Cgroup) memoryUsedBy(dir string) int64 {
 	name, reclaimable := "/memory.current", []string{"inactive_file", "active_file", "slab_reclaimable"}
 	if g.V1 {
 		name, reclaimable = "/memory.usage_in_bytes", []string{"total_inactive_file", "total_active_file"}

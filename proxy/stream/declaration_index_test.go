@@ -1,4 +1,4 @@
-package declaration
+package stream
 
 import (
 	"fmt"
@@ -6,16 +6,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
-
-	"weir/proxy/stream"
 )
 
 func TestManifests(t *testing.T) {
-	video := stream.Track{Type: "video", Codec: "H.264", Width: 1280, Height: 720}
-	audio := stream.Track{Type: "audio", Codec: "AAC"}
-	f := func(want Stream, manifests ...string) {
+	video := Track{Type: "video", Codec: "H.264", Width: 1280, Height: 720}
+	audio := Track{Type: "audio", Codec: "AAC"}
+	f := func(want Declaration, manifests ...string) {
 		t.Helper()
-		x := NewIndex()
+		x := NewDeclarationIndex()
 		for i, text := range manifests {
 			x.Add("/s", fmt.Sprint("/s/", i), []byte(text))
 		}
@@ -24,23 +22,23 @@ func TestManifests(t *testing.T) {
 		}
 	}
 	const media = "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\n1.ts\n"
-	f(Stream{}, "<html>", "\x1f\x8b")
-	f(Stream{HLS: "/s/0"}, media)
-	f(Stream{HLS: "/s/0", IsVOD: true, Bitrate: 900, Tracks: []stream.Track{video, audio}, isMultivariant: true},
+	f(Declaration{}, "<html>", "\x1f\x8b")
+	f(Declaration{HLS: "/s/0"}, media)
+	f(Declaration{HLS: "/s/0", IsVOD: true, Bitrate: 900, Tracks: []Track{video, audio}, isMultivariant: true},
 		`#EXTM3U
 #EXT-X-STREAM-INF:BANDWIDTH=100,CODECS="mp4a.40.2"
 a.m3u8
 #EXT-X-STREAM-INF:BANDWIDTH=900,RESOLUTION=1280x720,CODECS="avc1.64001f, mp4a.40.2"
 v.m3u8
 `, media+"#EXT-X-ENDLIST\n")
-	f(Stream{DASH: "/s/0", Bitrate: 900, Tracks: []stream.Track{video, audio}}, `<MPD type="dynamic"><Period>
+	f(Declaration{DASH: "/s/0", Bitrate: 900, Tracks: []Track{video, audio}}, `<MPD type="dynamic"><Period>
 <AdaptationSet contentType="video" codecs="avc1.64001f"><Representation bandwidth="800" width="1280" height="720"/>
 </AdaptationSet><AdaptationSet contentType="audio"><Representation bandwidth="100" codecs="mp4a.40.2"/>`)
 }
 
 func TestSamplesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		x := NewIndex()
+		x := NewDeclarationIndex()
 		for i := range maxSamples + 1 {
 			if got := x.BeginSample(fmt.Sprint("/", i)); got != (i < maxSamples) {
 				t.Errorf("sample %d: %t", i, got)

@@ -1,6 +1,7 @@
-// Package answer reads HTTP responses for weir load and weir warm, with a rate limit and an idle timeout. It also
+package load
+
+// This file reads HTTP responses for weir load and weir warm, with a rate limit and an idle timeout. It also
 // recognizes HLS playlists, and escapes server messages for the terminal.
-package answer
 
 import (
 	"context"

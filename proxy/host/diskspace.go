@@ -1,5 +1,6 @@
-// Package diskspace measures file systems.
-package diskspace
+package host
+
+// This file measures file systems.
 
 import "math"
 

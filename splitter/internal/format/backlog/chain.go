@@ -1,4 +1,6 @@
-// Package chain provides a singly linked list that one goroutine appends to while others read it. Each reader holds its
+package backlog
+
+// This file provides a singly linked list that one goroutine appends to while others read it. Each reader holds its
 // own position, and can wait there for the next item.
 //
 //	item ──► item ──► item ──► …
@@ -6,7 +8,6 @@
 //
 // Items embed a Link. An item keeps all later items alive, and the garbage collector frees those that every reader has
 // passed. The writer can bypass items with Relink.
-package chain
 
 import (
 	"context"
@@ -15,7 +16,7 @@ import (
 	"weir/proxy"
 )
 
-// A Link points from one item to the next. Create it with New.
+// A Link points from one item to the next. Create it with NewLink.
 type Link[T any] struct {
 	next atomic.Pointer[T]
 	done atomic.Pointer[chan struct{}] // made by the first reader that waits; ended once next is set or the list ends
@@ -24,8 +25,8 @@ type Link[T any] struct {
 // ended stands for a channel that has been closed.
 var ended = new(chan struct{})
 
-// New returns a link that has no next item yet.
-func New[T any]() Link[T] { return Link[T]{} }
+// NewLink returns a link that has no next item yet.
+func NewLink[T any]() Link[T] { return Link[T]{} }
 
 // Next waits for the next item. It returns nil if the list ends here or ctx is done.
 func (l *Link[T]) Next(ctx context.Context) *T {

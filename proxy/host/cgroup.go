@@ -1,6 +1,7 @@
-// Package cgroup locates the control groups of this process (cgroups(7)), and reads their limits. On systems other
+package host
+
+// This file locates the control groups of this process (cgroups(7)), and reads their limits. On systems other
 // than Linux it finds none.
-package cgroup
 
 import (
 	"iter"
@@ -9,14 +10,14 @@ import (
 	"strings"
 )
 
-// A Group is the location of a cgroup in the file system.
-type Group struct {
+// A Cgroup is the location of a cgroup in the file system.
+type Cgroup struct {
 	V1         bool   // cgroup v1, whose files have other names
 	Root, Path string // mount point, and the path below it; "" if there is no group
 }
 
-// Of returns this process's cgroup for a controller, such as "memory", or the zero Group if there is none.
-func Of(controller string) Group {
+// CgroupOf returns this process's cgroup for a controller, such as "memory", or the zero Cgroup if there is none.
+func CgroupOf(controller string) Cgroup {
 	groups, _ := os.ReadFile("/proc/self/cgroup")
 	mounts, _ := os.ReadFile("/proc/self/mountinfo")
 	return find(string(groups), string(mounts), controller)
@@ -24,7 +25,7 @@ func Of(controller string) Group {
 
 // find parses the contents of /proc/self/cgroup and /proc/self/mountinfo. If both versions are mounted, a controller
 // with a v1 line belongs to v1.
-func find(groups, mounts, controller string) (g Group) {
+func find(groups, mounts, controller string) (g Cgroup) {
 	for line := range strings.Lines(groups) {
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3) // hierarchy-ID:controllers:path
 		if len(f) < 3 {
@@ -43,7 +44,7 @@ func find(groups, mounts, controller string) (g Group) {
 }
 
 // findMount finds the v1 mount of controller, or the v2 mount if controller is empty (proc_pid_mountinfo(5)).
-func findMount(mounts, controller, group string) Group {
+func findMount(mounts, controller, group string) Cgroup {
 	for line := range strings.Lines(mounts) {
 		before, after, _ := strings.Cut(strings.TrimSpace(line), " - ")
 		at, kind := strings.Fields(before), strings.Fields(after) // … root, mount point …; type, source, options
@@ -52,10 +53,10 @@ func findMount(mounts, controller, group string) Group {
 		}
 		if controller == "" && kind[0] == "cgroup2" ||
 			controller != "" && kind[0] == "cgroup" && hasWord(kind[2], controller) {
-			return Group{controller != "", at[4], relativePath(group, at[3])}
+			return Cgroup{controller != "", at[4], relativePath(group, at[3])}
 		}
 	}
-	return Group{}
+	return Cgroup{}
 }
 
 // relativePath returns the path of a cgroup relative to the root of the cgroup mount. In a container, that root is the
@@ -71,7 +72,7 @@ func relativePath(group, root string) string {
 func hasWord(list, word string) bool { return strings.Contains(","+list+",", ","+word+",") }
 
 // Dirs yields the directories of the cgroup and its ancestors, up to the mount point. Some may not exist.
-func (g Group) Dirs() iter.Seq[string] {
+func (g Cgroup) Dirs() iter.Seq[string] {
 	return func(yield func(string) bool) {
 		for p := g.Path; p != "" && yield(path.Join(g.Root, p)) && p != "/"; {
 			p = path.Dir(p)

@@ -1,4 +1,4 @@
-package still
+package ffmpeg
 
 import (
 	"context"
@@ -25,7 +25,7 @@ func script(t *testing.T, text string) string {
 func TestEnvironment(t *testing.T) {
 	t.Setenv("WEIR_ADMIN_TOKEN", "secret")
 	t.Setenv("LD_LIBRARY_PATH", "/opt/ffmpeg/lib")
-	got, err := New(script(t, "exec /usr/bin/env")).JPEG(t.Context(), nil)
+	got, err := NewDecoder(script(t, "exec /usr/bin/env")).JPEG(t.Context(), nil)
 	if err != nil || strings.Contains(string(got), "WEIR_") || !strings.Contains(string(got), "=/opt/ffmpeg/lib\n") {
 		t.Errorf("%s, %v", got, err)
 	}
@@ -36,7 +36,7 @@ func TestFailures(t *testing.T) {
 	t.Parallel()
 	f := func(program, want string) {
 		t.Helper()
-		if _, err := New(program).JPEG(t.Context(), make([]byte, 1<<20)); err == nil ||
+		if _, err := NewDecoder(program).JPEG(t.Context(), make([]byte, 1<<20)); err == nil ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %s", program, err, want)
 		}
@@ -51,7 +51,7 @@ func TestFailures(t *testing.T) {
 	hangs := script(t, "echo it is stuck >&2; echo >"+began+"; exec /bin/sleep 600")
 	ended := make(chan error)
 	go func() {
-		_, err := New(hangs).JPEG(ctx, nil)
+		_, err := NewDecoder(hangs).JPEG(ctx, nil)
 		ended <- err
 	}()
 	proxytest.WaitFor(t, "the program runs", func() bool { _, err := os.Stat(began); return err == nil })
@@ -62,7 +62,7 @@ func TestFailures(t *testing.T) {
 }
 
 func TestRefusedColorsAreReset(t *testing.T) {
-	d := New(script(t, `case "$*" in *matrix_coefficients=2*) echo "$*";; *) exit 234;; esac`))
+	d := NewDecoder(script(t, `case "$*" in *matrix_coefficients=2*) echo "$*";; *) exit 234;; esac`))
 	for box, want := range map[string]string{"avcC": "h264_metadata", "hvcC": "hevc_metadata"} {
 		if got, err := d.JPEG(t.Context(), []byte(box)); !strings.Contains(string(got), want) {
 			t.Errorf("%s: %s, %v", box, got, err)

@@ -1,5 +1,6 @@
-// Package localfile opens the files of a local folder that viewers may read.
-package localfile
+package osfile
+
+// This file opens the files of a local folder that viewers may read.
 
 import (
 	"cmp"
@@ -29,11 +30,11 @@ func IsHidden(name string) bool {
 // volumeVersion matches the folder to which Kubernetes links the files of a ConfigMap.
 var volumeVersion = regexp.MustCompile(`^\.\.\d[\d_.]*/`)
 
-// Open opens a directory, or a regular file whose name the caller accepts. It returns fs.ErrNotExist for anything else,
+// OpenPublic opens a directory, or a regular file whose name the caller accepts. It returns fs.ErrNotExist for anything else,
 // and for what is hidden or outside the folder. These rules apply to the target of a symbolic link too.
 //
 // The folder is opened for each call, so it can be replaced or mounted while the edge runs.
-func Open(folder, name string, accepts func(name string) bool) (*os.File, fs.FileInfo, error) {
+func OpenPublic(folder, name string, accepts func(name string) bool) (*os.File, fs.FileInfo, error) {
 	if !fs.ValidPath(filepath.ToSlash(strings.ToValidUTF8(name, "?"))) || IsHidden(name) {
 		return nil, nil, fs.ErrNotExist
 	}
@@ -71,7 +72,7 @@ func Open(folder, name string, accepts func(name string) bool) (*os.File, fs.Fil
 	return file, info, nil
 }
 
-// IsOutage reports whether an error of Open comes from the disk or the system, so that the file may well exist.
+// IsOutage reports whether an error of OpenPublic comes from the disk or the system, so that the file may well exist.
 func IsOutage(err error) bool {
 	outages := []error{syscall.EIO, syscall.EMFILE, syscall.ENFILE, syscall.ESTALE}
 	return slices.ContainsFunc(outages, func(outage error) bool { return errors.Is(err, outage) })

@@ -1,4 +1,6 @@
-// Package wallclock maps the timestamps of a live stream to dates. Live HLS, DASH, ladders and recordings all take
+package timeline
+
+// This file maps the timestamps of a live stream to dates. Live HLS, DASH, ladders and recordings all take
 // their dates from a Mapper, by these rules:
 //
 //   - A date says when the media reached the edge. It is up to about 0.5 s after that, or 1 s before it, except
@@ -10,7 +12,6 @@
 //   - A gap means that nothing arrived. If the timestamps leave a pause out, its gap comes at the first segment
 //     boundary at which it is clear that no burst makes up for it.
 //   - The tracks and renditions of a stream share one Mapper, and so keep their offsets.
-package wallclock
 
 import (
 	"slices"
@@ -26,8 +27,8 @@ const (
 	smoothing, maxOvershoot = 2 * time.Second, 400 * time.Millisecond
 	// minPause is the shortest silence that can become a gap.
 	minPause = time.Second
-	// period is the length of one measurement of the arrival times.
-	period = 500 * time.Millisecond
+	// datePeriod is the length of one measurement of the arrival times.
+	datePeriod = 500 * time.Millisecond
 
 	// An error above minDrift is reduced by one part in slewRatio of the media, and by at most maxSlew at a time.
 	// Players do not notice such a step between segments.
@@ -53,7 +54,7 @@ type Mapper struct {
 
 	// An estimate is the date of media time 0 that an arrival implies. Network delay can only make it later.
 	arrived     time.Time
-	estimates   [3]time.Time // the earliest of each period, newest first
+	estimates   [3]time.Time // the earliest of each datePeriod, newest first
 	periodStart time.Time
 	beforePause time.Time // the estimate before a silence that is not accounted for; zero if there is none
 }
@@ -91,7 +92,7 @@ func (s Span) StretchAt(share float64) time.Duration {
 		}
 		from = k
 	}
-	return from.Stretch + scale(to.Stretch-from.Stretch, (share-from.Share)/(to.Share-from.Share))
+	return from.Stretch + scaleDuration(to.Stretch-from.Stretch, (share-from.Share)/(to.Share-from.Share))
 }
 
 // Observe records that the media up to end has arrived by now.
@@ -106,7 +107,7 @@ func (m *Mapper) Observe(end time.Duration, now time.Time) {
 	if estimate.Sub(m.beforePause) < minPause {
 		m.beforePause = time.Time{}
 	}
-	if now.Sub(m.periodStart) >= period {
+	if now.Sub(m.periodStart) >= datePeriod {
 		m.estimates, m.periodStart = [3]time.Time{estimate, m.estimates[0], m.estimates[1]}, now
 	} else if estimate.Before(m.estimates[0]) {
 		m.estimates[0] = estimate
@@ -166,7 +167,7 @@ func (m *Mapper) pointAt(at time.Duration) point {
 		return next
 	}
 	p := m.points[i-1]
-	step := scale(next.correction-p.correction, float64(at-p.at)/float64(next.at-p.at))
+	step := scaleDuration(next.correction-p.correction, float64(at-p.at)/float64(next.at-p.at))
 	return point{at, p.zero.Add(step), p.correction + step, p.gaps}
 }
 
@@ -174,14 +175,14 @@ func (m *Mapper) pointAt(at time.Duration) point {
 func (m *Mapper) advance(p point, at time.Duration) point {
 	length, lag := at-p.at, m.Estimate().Sub(p.zero)
 	lead := p.zero.Add(at).Sub(m.arrived)
-	isCatchingUp := m.estimates[2].Sub(m.estimates[1]) > period/5
+	isCatchingUp := m.estimates[2].Sub(m.estimates[1]) > datePeriod/5
 	share := min(float64(length)/float64(smoothing), 1)
 	var step time.Duration
 	switch {
 	case m.arrived.IsZero():
 	case lead > maxLead+maxSlew && !m.KeepsRate:
 		shortest := max(length/maxCompression, min(length, minCompressed))
-		cut := max(scale(lead-maxLead, share), lead-maxLead-maxOvershoot)
+		cut := max(scaleDuration(lead-maxLead, share), lead-maxLead-maxOvershoot)
 		step = -min(cut, length-shortest)
 	case lag > 0 && isCatchingUp:
 	case !m.beforePause.IsZero():
@@ -189,7 +190,7 @@ func (m *Mapper) advance(p point, at time.Duration) point {
 			p.zero, p.gaps, m.beforePause = p.zero.Add(max(lag, 0)), p.gaps+1, time.Time{}
 		}
 	case lag > maxLag+maxSlew && !m.KeepsRate:
-		step = scale(lag-maxLag, share)
+		step = scaleDuration(lag-maxLag, share)
 	case lag.Abs() > minDrift:
 		limit := min(length/slewRatio, maxSlew)
 		step = min(max(lag, -limit), limit)
@@ -197,4 +198,4 @@ func (m *Mapper) advance(p point, at time.Duration) point {
 	return point{at, p.zero.Add(step), p.correction + step, p.gaps}
 }
 
-func scale(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }
+func scaleDuration(d time.Duration, by float64) time.Duration { return time.Duration(float64(d) * by) }

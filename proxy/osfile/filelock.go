@@ -1,5 +1,6 @@
-// Package filelock keeps other processes out of a directory.
-package filelock
+package osfile
+
+// This file keeps other processes out of a directory.
 
 import (
 	"errors"

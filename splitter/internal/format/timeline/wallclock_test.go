@@ -1,4 +1,4 @@
-package wallclock
+package timeline
 
 import (
 	"reflect"
@@ -47,7 +47,7 @@ func TestMapper(t *testing.T) {
 				last, stretches = span, stretches || span.Stretch != 0
 			}
 			lead := last.Zero.Add(200*s+last.Stretch).Sub(began) - c.arrival(200*s-frame)
-			if lead > maxLead+2*frame || lead < -maxLag-period || stretches != c.stretches || last.Gaps != c.gaps {
+			if lead > maxLead+2*frame || lead < -maxLag-datePeriod || stretches != c.stretches || last.Gaps != c.gaps {
 				t.Errorf("ends %v after the arrival, with %d gaps; stretched: %v", lead, last.Gaps, stretches)
 			}
 		})

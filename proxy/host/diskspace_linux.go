@@ -1,9 +1,9 @@
-package diskspace
+package host
 
 import "syscall"
 
-// Of returns the free and total bytes of the file system that holds dir.
-func Of(dir string) (free, total int64) {
+// DiskSpace returns the free and total bytes of the file system that holds dir.
+func DiskSpace(dir string) (free, total int64) {
 	var s syscall.Statfs_t
 	if syscall.Statfs(dir, &s) != nil || s.Blocks == 0 { // FUSE may report no size
 		return unlimited, 0

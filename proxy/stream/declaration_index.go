@@ -1,4 +1,4 @@
-package declaration
+package stream
 
 import (
 	"strings"
@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// maxEntries bounds the streams of an Index, and its manifests.
+	// maxEntries bounds the streams of an DeclarationIndex, and its manifests.
 	maxEntries = 4096
 	// maxSamples is how many responses may be copied at once, each up to playlist.MaxSize.
 	maxSamples = 8
@@ -19,26 +19,26 @@ const (
 	sampleInterval = 10 * time.Second
 )
 
-// An Index describes HTTP streams from samples of the manifests that their viewers get.
-type Index struct {
+// An DeclarationIndex describes HTTP streams from samples of the manifests that their viewers get.
+type DeclarationIndex struct {
 	// Parser may have read a sample already. It may be nil, and must be set before the first use.
 	Parser *playlist.Parser
 
 	mu      sync.Mutex
-	streams simplelru.LRUCache[string, Stream]
+	streams simplelru.LRUCache[string, Declaration]
 	sampled simplelru.LRUCache[string, time.Time] // by the path of the manifest
 	samples int                                   // in progress
 }
 
-// NewIndex returns an empty index.
-func NewIndex() *Index {
-	streams, _ := simplelru.NewLRU[string, Stream](maxEntries, nil) // fails only for size 0
+// NewDeclarationIndex returns an empty index.
+func NewDeclarationIndex() *DeclarationIndex {
+	streams, _ := simplelru.NewLRU[string, Declaration](maxEntries, nil) // fails only for size 0
 	sampled, _ := simplelru.NewLRU[string, time.Time](maxEntries, nil)
-	return &Index{streams: streams, sampled: sampled}
+	return &DeclarationIndex{streams: streams, sampled: sampled}
 }
 
 // BeginSample reports whether the manifest at path is to be copied for Add. If so, the caller must call EndSample.
-func (x *Index) BeginSample(path string) bool {
+func (x *DeclarationIndex) BeginSample(path string) bool {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	last, _ := x.sampled.Get(path)
@@ -51,23 +51,23 @@ func (x *Index) BeginSample(path string) bool {
 }
 
 // EndSample makes room for another sample.
-func (x *Index) EndSample() {
+func (x *DeclarationIndex) EndSample() {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.samples--
 }
 
 // Add records the decoded manifest at path, which belongs to a stream.
-func (x *Index) Add(stream, path string, body []byte) {
+func (x *DeclarationIndex) Add(stream, path string, body []byte) {
 	path = strings.Clone(path) // do not pin the request in memory
 	if h, err := x.Parser.ReadHLS(body); err == nil {
-		x.update(stream, func(s *Stream) { s.addHLS(path, h) })
+		x.update(stream, func(s *Declaration) { s.addHLS(path, h) })
 	} else if d, err := x.Parser.ReadMPD(body); err == nil {
-		x.update(stream, func(s *Stream) { s.addMPD(path, d) })
+		x.update(stream, func(s *Declaration) { s.addMPD(path, d) })
 	}
 }
 
-func (x *Index) update(stream string, change func(*Stream)) {
+func (x *DeclarationIndex) update(stream string, change func(*Declaration)) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	s, _ := x.streams.Get(stream)
@@ -75,8 +75,8 @@ func (x *Index) update(stream string, change func(*Stream)) {
 	x.streams.Add(strings.Clone(stream), s)
 }
 
-// Get returns the zero Stream if no manifest of the stream has been seen.
-func (x *Index) Get(stream string) Stream {
+// Get returns the zero Declaration if no manifest of the stream has been seen.
+func (x *DeclarationIndex) Get(stream string) Declaration {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	s, _ := x.streams.Get(stream)

@@ -1,5 +1,6 @@
-// Package still converts keyframes to JPEG by running ffmpeg, if it is installed. Weir itself decodes no video.
-package still
+package ffmpeg
+
+// This file converts keyframes to JPEG by running ffmpeg, if it is installed. Weir itself decodes no video.
 
 import (
 	"bytes"
@@ -9,8 +10,6 @@ import (
 	"runtime"
 	"strings"
 	"time"
-
-	"weir/splitter/internal/ffmpeg"
 )
 
 // ErrNoDecoder is returned by JPEG when the decoder program was not found.
@@ -24,16 +23,16 @@ var args = strings.Fields(
 
 // A Decoder converts keyframes to JPEG. It is safe for concurrent use.
 type Decoder struct {
-	Patience time.Duration // timeout for one conversion; New sets 5 s
+	Patience time.Duration // timeout for one conversion; NewDecoder sets 5 s
 
-	program *ffmpeg.Program // points to nil if there is none; a func would make the type incomparable
+	program *Program // points to nil if there is none; a func would make the type incomparable
 	slots   chan struct{}
 }
 
-// New returns a decoder that runs program, which must accept ffmpeg's arguments. If program is empty or not found, JPEG
+// NewDecoder returns a decoder that runs program, which must accept ffmpeg's arguments. If program is empty or not found, JPEG
 // always fails.
-func New(program string) *Decoder {
-	return &Decoder{5 * time.Second, new(ffmpeg.Find(program)), make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
+func NewDecoder(program string) *Decoder {
+	return &Decoder{5 * time.Second, new(Find(program)), make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }
 
 // JPEG decodes the first frame of an MP4 file. It first waits for a free slot, so that decoder processes use at most
