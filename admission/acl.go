@@ -18,7 +18,7 @@ import (
 	"weir/admission/addresses"
 	"weir/admission/reload"
 	"weir/proxy"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // An acl holds the allow and deny lists of client addresses. A nil acl allows every address.

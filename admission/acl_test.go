@@ -17,7 +17,7 @@ import (
 	"weir/admission/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // wantReason checks that err is a refusal with the given reason, or nil if want is empty.

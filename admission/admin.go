@@ -24,7 +24,7 @@ const (
 
 var _ proxy.AdminProvider = (*Gate)(nil)
 
-// Admin implements proxy.AdminProvider. Package proxy/admin authenticates the requests and rejects cross-site ones.
+// Admin implements proxy.AdminProvider. Package proxy/server/admin authenticates the requests and rejects cross-site ones.
 // The ban routes are:
 //
 //	GET /bans           ?limit=N: {"bans": […], "more": true|false, "elsewhere": N}, newest first

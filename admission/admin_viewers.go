@@ -13,10 +13,10 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/outcome"
-	"weir/proxy/playlist"
-	"weir/proxy/stream"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 )
 
 const (

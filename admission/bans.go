@@ -11,7 +11,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"github.com/gaissmai/bart"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 const (

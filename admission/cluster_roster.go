@@ -10,8 +10,8 @@ import (
 	lru "github.com/hashicorp/golang-lru/v2"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/manifest"
+	"weir/proxy/traffic/roster"
 )
 
 // An HTTP viewer has a slot at every edge that it touches. Only the slot of the edge that holds its claim in the roster

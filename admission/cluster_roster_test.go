@@ -17,7 +17,7 @@ import (
 	"weir/admission/credentials"
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/roster"
 )
 
 // A rosterCluster simulates edges that have gossip and a roster.

@@ -15,7 +15,7 @@ import (
 	"weir/admission/credentials"
 	"weir/admission/internal/shed"
 	"weir/proxy"
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // A reloadablePolicy holds a Gate's options, address lists, authenticator and rate limiter. Configure replaces them

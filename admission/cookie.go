@@ -7,8 +7,8 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/playlist"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/playlist"
 )
 
 const (

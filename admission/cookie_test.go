@@ -8,7 +8,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 func TestCookieFor(t *testing.T) {

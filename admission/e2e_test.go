@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 	"weir/proxy/proxytest"
 )
 
@@ -66,7 +66,7 @@ func TestPaceDownload(t *testing.T) {
 	}
 }
 
-// Pacing works with the write deadlines of proxy/forward, which sets one for every write of up to 64 KiB, and clears it
+// Pacing works with the write deadlines of proxy/protocol/forward, which sets one for every write of up to 64 KiB, and clears it
 // afterward on HTTP/2.
 func TestPaceThroughForward(t *testing.T) {
 	// This test runs in real time, because net/http/httputil holds a mutex while writing, which stalls the synctest

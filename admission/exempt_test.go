@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/proxy/proxytest"
 )
 

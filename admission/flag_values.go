@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // StringList is a repeatable flag whose values may also be separated by commas or spaces.

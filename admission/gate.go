@@ -22,13 +22,13 @@ import (
 	"weir/admission/credentials"
 	"weir/admission/internal/shed"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/hashlru"
-	"weir/proxy/host"
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
-	"weir/proxy/outcome"
-	"weir/proxy/roster"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/sys/host"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
+	"weir/proxy/traffic/roster"
 )
 
 // Config holds the options and dependencies of a [Gate].

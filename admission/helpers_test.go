@@ -15,7 +15,7 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/roster"
 )
 
 // newTestGate returns a Gate configured with flags such as "-admission.viewers=2".

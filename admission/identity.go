@@ -6,7 +6,7 @@ import (
 	"weir/admission/addresses"
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // identify returns the client, user and stream that a viewer counts toward.

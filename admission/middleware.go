@@ -5,8 +5,8 @@ import (
 	"net/http"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/httprule"
 )
 
 // A middleware is the part of admission control that works on HTTP responses; see Gate.Wrap. Requests that need none of

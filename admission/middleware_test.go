@@ -17,8 +17,8 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/manifest"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/manifest"
 )
 
 const wrapMaster = "#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=7\nv/x.m3u8\n"

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/stream"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/manifest"
 )
 
 // smallPlaylist is the size in bytes up to which every response is copied. A larger playlist is copied only when

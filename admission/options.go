@@ -11,7 +11,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // Options holds the -admission.* flags. A limit of 0 means no limit.

@@ -9,7 +9,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 const (

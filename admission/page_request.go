@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/stream"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/stream"
 )
 
 // A name does not show whether a file is a page: radio streams have no extension, and some segments are named like

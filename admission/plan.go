@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A responseNeeds is a set of things that the middleware must do with a response.

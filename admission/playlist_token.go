@@ -17,10 +17,10 @@ import (
 	"weir/admission/credentials"
 	"weir/admission/internal/deflate"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
-	"weir/proxy/manifesturi"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/manifesturi"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
 )
 
 // addToken adds the query parameter name=token to those URIs of a playlist or MPD that need it for v. Those of other

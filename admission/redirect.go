@@ -15,8 +15,8 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/roster"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/roster"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // refuse returns a refusal whose cause is msg. Logs and weir tail show it, so it must be a fixed text.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 	"weir/proxy/proxytest"
 )
 

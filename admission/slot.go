@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/roster"
-	"weir/proxy/stream"
+	"weir/proxy/traffic/roster"
 )
 
 // A viewerSlot is one admitted viewer: an RTSP session, or all HTTP requests of one client for one stream. It

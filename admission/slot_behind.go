@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/proxy/optional"
 )
 

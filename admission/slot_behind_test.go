@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/monitor/outcome"
 	"weir/proxy/optional"
-	"weir/proxy/outcome"
 	"weir/proxy/proxytest"
 )
 

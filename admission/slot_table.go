@@ -10,8 +10,8 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/manifest"
+	"weir/proxy/traffic/roster"
 )
 
 // maxHTTPSlots bounds the number of HTTP viewer slots regardless of the configured limits. They take 60 MB, or 240 MB

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // A client has one slot for all streams in a folder, because an edge that lacks their multivariant playlist cannot tell

@@ -11,7 +11,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // A refusalCounter counts refusals by reason, for both the metric and the status JSON.

@@ -15,8 +15,8 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/httprule"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/httprule"
 )
 
 // getSigned returns the response to a request with a token, and its decoded body.

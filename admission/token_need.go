@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/manifesturi"
+	"weir/proxy/format/manifesturi"
 )
 
 // A tokenNeed describes a URI of a manifest, as far as that decides which viewers need their token in it. It is the

@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"sync"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 
 	"github.com/cespare/xxhash/v2"
 	lru "github.com/hashicorp/golang-lru/v2"

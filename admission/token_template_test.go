@@ -9,7 +9,7 @@ import (
 
 	"weir/admission/credentials"
 	"weir/proxy"
-	"weir/proxy/manifesturi"
+	"weir/proxy/format/manifesturi"
 )
 
 // A template gives the same bytes as rewriting the manifest for each token.

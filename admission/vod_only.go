@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // liveFileAge is the age below which a numbered media file may be a live segment, or still being written.

@@ -9,8 +9,8 @@ import (
 	"weir/cache/internal/offload"
 	"weir/cache/internal/sharing"
 	"weir/cache/media"
-	"weir/proxy/alert"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/alert"
 )
 
 // measureOffload counts a finished response for the alert on streams that are hardly shared.

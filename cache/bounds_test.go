@@ -11,7 +11,7 @@ import (
 
 	"weir/cache/internal/originbody"
 	"weir/cache/rules"
-	"weir/proxy/hashlru"
+	"weir/proxy/sys/hashlru"
 )
 
 func TestRangeOfHugeObjectTakesLittleMemory(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/format/playlist"
 	"weir/proxy/optional"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/search"
+	"weir/proxy/policy/verdict"
 )
 
 // In a cluster, one edge owns each object and the others fill from it. The origin thus gets one request per object, and

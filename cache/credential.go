@@ -14,9 +14,9 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifest"
-	"weir/proxy/verdict"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/verdict"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file applies the option credential of -rule. Manifests and keys are proxied. Other files take the usual way

@@ -16,8 +16,8 @@ import (
 
 	"weir/cache/internal/sharing"
 	"weir/cache/purge"
+	"weir/proxy/policy/verdict"
 	"weir/proxy/proxytest"
-	"weir/proxy/verdict"
 )
 
 // A paywall is an origin with open manifests and private media.

@@ -11,7 +11,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // A request for a document, which is anything but media, may have effects, and the origin may judge it by its address.

@@ -10,7 +10,7 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/cachecontrol"
+	"weir/proxy/format/cachecontrol"
 )
 
 // A cachingDecision is what the cache knows about a response beyond its header. Caches downstream, such as a CDN, get

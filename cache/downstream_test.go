@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/cachecontrol"
-	"weir/proxy/verdict"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/verdict"
 )
 
 var lowerTier = []string{"Via", "1.1 weir-lower"}

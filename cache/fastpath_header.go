@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/forward"
 )
 
 // A hitForm is a form in which the fast path serves an object.

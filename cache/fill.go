@@ -19,11 +19,11 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
-	"weir/proxy/stream"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/traffic/uplink"
 )
 
 // A cacheFill is one origin request on behalf of all viewers that want the same object. They wait for its result. The

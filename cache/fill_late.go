@@ -10,8 +10,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/search"
-	"weir/proxy/uplink"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/uplink"
 )
 
 // A player whose request is lost repeats it, and the origin then answers. At the edge, that retry would join the fill

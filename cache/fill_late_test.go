@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 )
 
 // A lateReply is an origin's status, and the delay before it.

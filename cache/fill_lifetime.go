@@ -10,10 +10,10 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifest"
-	"weir/proxy/manifesturi"
-	"weir/proxy/search"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/manifesturi"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file decides whether the response to a fill is stored, and for how long.

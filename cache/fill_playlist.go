@@ -15,8 +15,8 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/manifest"
-	"weir/proxy/renumber"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/traffic/manifest"
 )
 
 // decodableOnlyTTL is how long the cache omits br and zstd from Accept-Encoding for a URL, after the origin sent a

@@ -12,8 +12,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
 )
 
 // A fillRequest is what a fill sends to the origin.

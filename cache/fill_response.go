@@ -23,8 +23,8 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/protocol/forward"
 )
 
 // A fillResponse is the origin's response to a fill, with the state needed to store it.

@@ -15,9 +15,9 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
 )
 
 // ReadPart implements store.CacheCallbacks.

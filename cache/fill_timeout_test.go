@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 )
 
 func TestFillWaitsLongerIfNothingElseCouldAnswer(t *testing.T) {

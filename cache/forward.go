@@ -11,8 +11,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/forward"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/protocol/forward"
 )
 
 // An uncachedRequest is a request that is proxied for one viewer, without caching.

@@ -10,7 +10,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // Nearly every blocking reload of LL-HLS joins a running fill, which then stores a file for all. Such a viewer needs no

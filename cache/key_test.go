@@ -9,7 +9,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/purge"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // objectStore responds with the decoded path. Like some object stores, it decodes "+" as a space.

@@ -7,7 +7,7 @@ import (
 
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // Earlier releases used the decoded path and the sorted query as the key. Their files on disk are found by that legacy

@@ -13,8 +13,8 @@ import (
 	"weir/cache/purge"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/manifest"
 )
 
 // A latestPlaylist is the newest cached version of a live playlist, which may be stored under the key of a blocking

@@ -17,8 +17,8 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/store"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
 )
 
 // playlistExpiry is the age at which a liveOrigin playlist is stale.

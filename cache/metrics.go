@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // metrics holds the counters of the whole cache.

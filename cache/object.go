@@ -9,7 +9,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/cache/store"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // An object is a cached response, complete or still filling: its metadata and its body.

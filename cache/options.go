@@ -12,8 +12,8 @@ import (
 
 	"weir/cache/keys"
 	"weir/proxy"
-	"weir/proxy/builtin"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/httprule"
 )
 
 // Values of -cache.media.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/verdict"
 	"weir/proxy/proxytest"
-	"weir/proxy/verdict"
 )
 
 func TestRangeOfAPersonalLinkIsNotSliced(t *testing.T) {

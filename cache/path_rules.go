@@ -11,8 +11,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file applies the options ttl and unkeyed of -rule. The rules are looked up by path, so they are the same for

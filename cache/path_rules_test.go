@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/httprule"
 )
 
 // setRules replaces the rules, as a reload does.

@@ -11,10 +11,10 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/cache/rules"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/forward"
-	"weir/proxy/manifest"
-	"weir/proxy/outcome"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file keeps viewers from sharing a manifest that the origin makes for each of them; see package sharing.

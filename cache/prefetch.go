@@ -9,8 +9,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/traffic/uplink"
 )
 
 func (v *viewerRequest) isWarming() bool { return v.req.UserAgent() == warmUserAgent }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // serveTitle serves a manifest, and any other path as a file of the given size.

@@ -11,7 +11,7 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // Replicas behind one address may have the same file with different validators, which most servers derive from the time

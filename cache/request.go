@@ -19,10 +19,10 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
-	"weir/proxy/stream"
+	"weir/proxy/policy/search"
 )
 
 // A viewerRequest holds the state of one HTTP request while the cache serves it.

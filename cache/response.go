@@ -13,8 +13,8 @@ import (
 	"weir/cache/rules"
 	"weir/cache/store"
 	"weir/proxy"
+	"weir/proxy/monitor/outcome"
 	"weir/proxy/optional"
-	"weir/proxy/outcome"
 )
 
 // respond serves the request from o, which may still be filling. The lookup is repeated if o becomes unusable before

@@ -6,7 +6,7 @@ import (
 
 	"weir/cache/rules"
 	"weir/cache/store"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // minGzipSize is the smallest playlist, in bytes, that is compressed. A typical live playlist is smaller, and fits in

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
 )
 
 // A delayedOrigin responds after a delay, with a status or with the next handler.

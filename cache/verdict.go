@@ -12,7 +12,7 @@ import (
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
 )
 
 // An origin that has served a request with a credential has given a verdict on that credential, which may expire or be

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
 )
 
 // A checkingOrigin serves a file to requests that have the word "good" anywhere, as long as its status is 200.

@@ -19,9 +19,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // balancedEdges is two edges behind a load balancer.

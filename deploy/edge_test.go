@@ -18,9 +18,9 @@ import (
 	"sync"
 	"testing"
 
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
 )
 
 func TestMain(m *testing.M) {

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/udp"
+	"weir/proxy/server/origintest"
+	"weir/proxy/sys/udp"
 )
 
 const (

@@ -123,7 +123,7 @@ part_fuzz() {
 	done
 }
 
-part_harm() { run -run NoHarm ./proxy/search/searchtest -args -seeds 2000; }
+part_harm() { run -run NoHarm ./proxy/proxytest/searchtest -args -seeds 2000; }
 
 part_install() { run ./deploy -args -install; }
 
@@ -148,7 +148,7 @@ part_past() { run -run "$past" $e2e/{browser,cluster} ./splitter/internal/timesh
 part_portable() {
 	local native='Worker|FanoutAllocations|SlowViewerGetsEverything|ByeOverTCP|BatchReader|LowBitRate|InheritedSocket'
 	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' -skip "Upgrade|$encoders" $e2e/{media,browser,node}
-	run -v=false -tags e2e,portable -skip "$native" ./proxy/{tcp,udp} ./passthrough ./splitter \
+	run -v=false -tags e2e,portable -skip "$native" ./proxy/sys/{tcp,udp} ./passthrough ./splitter \
 		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
 }
 

@@ -7,10 +7,10 @@ import (
 	"slices"
 
 	"weir/proxy"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 	"weir/proxy/optional"
-	"weir/proxy/rtsp"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/protocol/rtsp"
 )
 
 // A request for a back channel is a write. If the viewer can have none, it is served as if it had not asked.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 const backChannelOption = "www.onvif.org/ver20/backchannel"

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // BenchmarkRelayMedia measures forwarded packets per CPU second, and checks that forwarding does not allocate. The

@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"strings"
 
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 )
 
 // advertisedTracks is the SDP and the control URLs that the viewer received from its first origin. After a failover,

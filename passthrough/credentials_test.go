@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
 )
 
 // The edge uses the credentials in the origin's URL, and hides them and the challenge from the viewer.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A viewer's Digest login is valid only at the origin that has issued its nonce, and the edge does not know the

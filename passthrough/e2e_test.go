@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 )
 
 // twoOrigins starts two origins that serve the same clip.

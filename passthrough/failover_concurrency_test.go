@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // readAll checks the packets on channel 0 until the connection closes.

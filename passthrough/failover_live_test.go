@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
+	"weir/proxy/server/origintest"
 )
 
 // A continuityChecker verifies that a track has a constant SSRC, increasing sequence numbers and timestamps that never

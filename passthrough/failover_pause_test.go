@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // A session that was paused when its origin died can resume at any later time.

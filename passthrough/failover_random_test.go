@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 )
 
 // A randomViewer sends random requests, one at a time. Unless noted, its fields belong to the goroutine that sends.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // beginSlowFailover kills the first origin after its first packet. The second takes 100 ms for each response, and reads

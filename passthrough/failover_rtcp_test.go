@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // receptionReport returns an RTCP receiver report with one report block.

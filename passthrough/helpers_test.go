@@ -13,11 +13,11 @@ import (
 
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/udp"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
+	"weir/proxy/sys/udp"
 )
 
 // testOptions has timeouts that a slow machine cannot exceed.

@@ -4,8 +4,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/moment"
-	"weir/proxy/rtsp"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/sys/moment"
 )
 
 // timeoutGrace is added to the session timeout announced to a UDP viewer (RFC 2326 §12.37), to tolerate a lost
@@ -52,7 +52,7 @@ func (s *session) checkKeepalive(now time.Time) {
 		s.upstream().sendInternal("OPTIONS", s)
 	}
 	if !s.isUDP() {
-		return // a TCP session ends with its connection, which proxy/front monitors
+		return // a TCP session ends with its connection, which proxy/server/front monitors
 	}
 	limit := k.timeout + timeoutGrace
 	if k.isOrphaned() && s.playing.Load() {

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // keyframeTimeout limits the wait for a keyframe from a new origin. After it, all packets pass.

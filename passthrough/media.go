@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/udp"
 )
 
 // An interleavedChannelMap maps interleaved channels between the origin and the viewer. It is immutable and replaced

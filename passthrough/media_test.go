@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // All frames arrive unchanged and in order, however TCP segments them and whatever messages lie between them.

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A memUpstream is an upstream with in-memory origins, for tests with a fake clock. It imitates the balancer's dialing.

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // A migrationError explains why sessions cannot fail over. reason is one of a few constants and is used as a metric

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // maxSavedRequestBytes limits the size of a request that is saved for replay on another origin. A session with a larger

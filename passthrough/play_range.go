@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A playRange is an RTSP Range value (RFC 2326 §12.29) with an explicit start.

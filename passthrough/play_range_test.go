@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 func TestParsePlayRange(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // portReuseDelay is how long a UDP port pair stays unused after its session ends, so that late packets do not reach the

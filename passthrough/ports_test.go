@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // A released port pair is not reused within portReuseDelay.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // Eight viewers and an origin send random valid and invalid messages. The relay must not crash, leak resources or

@@ -3,9 +3,9 @@ package passthrough
 import (
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/rtp"
-	"weir/proxy/stream"
 )
 
 const (

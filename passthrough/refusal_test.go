@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // A message with ambiguous framing closes the connection and never reaches the origin.

@@ -1,5 +1,5 @@
 // Package passthrough implements the passthrough mode, which proxies requests that only an origin can serve. It relays RTSP
-// message by message, and HTTP through proxy/forward.
+// message by message, and HTTP through proxy/protocol/forward.
 //
 // Each viewerConn has its own upstreamConn, because authentication, message order and interleaved data are specific to
 // a connection. An originTransaction is one request and its response (transaction.go); both are rewritten on the way
@@ -37,10 +37,10 @@ import (
 
 	"weir/passthrough/failover"
 	"weir/proxy"
-	"weir/proxy/builtin"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 )
 
 // Options configures a Relay.

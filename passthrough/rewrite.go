@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/forward"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/protocol/rtsp"
 )
 
 // A requestRewrite lists the header changes for a request to an origin. A nonempty value replaces or adds its header;

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // FuzzURLs checks that an origin's URLs survive a round trip through the viewer, and never reveal the origin's address

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 func message(t testing.TB, s string) any {

@@ -4,7 +4,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // mapRTPInfo rewrites the URLs in an RTP-Info header (RFC 2326 §12.33) and preserves everything else. URLs may contain

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 )
 
 // A scriptedOrigin is an RTSP server whose every response is written by the test.

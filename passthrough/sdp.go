@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // viewerSDP rewrites an origin's SDP for the viewer. It translates absolute control URLs, records all control URLs in

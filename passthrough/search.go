@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"weir/proxy"
-	"weir/proxy/search"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/policy/search"
 )
 
 // An attempt is the outcome of a viewer's request at one origin. tx is nil if the origin could not be dialed.

@@ -11,10 +11,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
-	"weir/proxy/uplink"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/uplink"
 )
 
 // A session is a relayed RTSP session. The viewer knows it by an ID issued by the edge, and the origin by its own.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/protocol/rtsp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtsp"
 )
 
 // onlySession returns the edge's only session.

@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/rtsp"
-	"weir/proxy/sdp"
-	"weir/proxy/uplink"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/traffic/uplink"
 )
 
 // maxTracks limits the tracks per session, and thus the ports and channels that one admission slot can take.

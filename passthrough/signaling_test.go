@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func testOrigin(t testing.TB, user, password string) *origintest.Origin {

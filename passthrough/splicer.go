@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // newTestTrack returns a track whose most recent packet is last.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 type relayMetrics struct {

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/udp"
-	"weir/proxy/wire"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/sys/udp"
 )
 
 // A track is one media stream of a session, as created by one SETUP.

@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/monitor/outcome"
 )
 
 // Limits on the retries and redirects of one request outside a session.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 )
 
 // A transportSpec is one entry of a Transport header.

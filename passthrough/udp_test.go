@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // receiverReport returns an RTCP receiver report without report blocks (RFC 3550 §6.4.2).

@@ -17,12 +17,12 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/auth"
-	"weir/proxy/moment"
-	"weir/proxy/rtp"
-	"weir/proxy/rtsp"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/auth"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/sys/moment"
 )
 
 // readBufferSize is the size of the buffer for reading from an origin. It exceeds the largest interleaved frame (RFC

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 )
 
 // teardownTimeout limits the wait for the response to a final TEARDOWN.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // newIgnoringUpstream returns two origins. The first keeps streaming, but never responds to a request with the header

@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/sdp"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/format/sdp"
 )
 
 // maxLearnedURLs limits each list of base and control URLs that an origin can add to a stream.

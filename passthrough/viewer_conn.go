@@ -14,9 +14,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/sys/moment"
 )
 
 const (

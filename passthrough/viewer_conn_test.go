@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // Responses are written in request order. respond returns only once a ready response has been written, so that media

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/optional"
-	"weir/proxy/wire"
 )
 
 // An Admitter performs admission control: it decides which clients may watch which streams, within which limits. It is

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A peer's token authenticates it only for the path that it was issued for.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 func TestOpenAdmitsAll(t *testing.T) {

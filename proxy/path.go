@@ -7,8 +7,8 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 )
 
 // maxPath is the maximum length of a path in bytes.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 func TestCleanPath(t *testing.T) {

@@ -26,7 +26,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/proxy/inherit"
+	"weir/proxy/sys/inherit"
 )
 
 // A Handler serves viewers over HTTP and RTSP. It is safe for concurrent use.

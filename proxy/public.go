@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/proxy/format/pathtoken"
 	"weir/proxy/optional"
-	"weir/proxy/pathtoken"
 )
 
 // ForwardedURL describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy

@@ -13,8 +13,8 @@ import (
 	"time"
 	"unicode"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/optional"
-	"weir/proxy/wire"
 )
 
 // A Reason identifies why a request was refused. It is used as a metric label, and maps to one status code per

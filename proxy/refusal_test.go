@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // declaredReasons returns the Reason constants that are declared in refusal.go.

@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync/atomic"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // RTSPMethods is the Public header of a response to OPTIONS (RFC 2326 §12.28).

@@ -10,9 +10,9 @@ import (
 	"net/url"
 	"time"
 
-	"weir/proxy/login"
-	"weir/proxy/moment"
-	"weir/proxy/search"
+	"weir/proxy/policy/login"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/moment"
 )
 
 // An Upstream connects to the next server toward the origin. It is safe for concurrent use.

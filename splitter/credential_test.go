@@ -15,11 +15,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/format/wire"
+	"weir/proxy/policy/verdict"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/verdict"
-	"weir/proxy/wire"
+	"weir/proxy/traffic/httprule"
 )
 
 const tokenRule = "/cam#credential=token"

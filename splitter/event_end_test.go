@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
-	"weir/proxy/wire"
 )
 
 // Two encoders end their events. A third one breaks off, while the end of the second is still announced.

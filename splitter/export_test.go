@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter/internal/live"
 )
 

@@ -3,9 +3,9 @@ package splitter_test
 import (
 	"testing"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // When a feed's origin dies, its viewers continue from another origin on all tracks. pull.TestReconnectChoosesOrigin

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

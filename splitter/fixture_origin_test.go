@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A scriptedOrigin is a minimal RTSP server for interleaved media, whose responses a test can replace.

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // formatRequest returns an RTSP request with the given header lines.

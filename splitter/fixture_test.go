@@ -15,10 +15,10 @@ import (
 
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/front"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/front"
 	"weir/splitter"
 )
 

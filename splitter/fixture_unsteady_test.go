@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"

@@ -11,10 +11,10 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 )
 
 // The table lists faults of gortsplib v4.16.2, which other RTSP libraries share, and the tests that guard Weir against
@@ -38,7 +38,7 @@ import (
 //	                                                                    flow.TestStartPointRTPInfo
 //	the client modifies a shared tls.Config (client.go:1147)            TestSharedTLSConfig
 //	an Accept error stops the server (server.go:372)                    front.TestAcceptSurvivesEMFILE
-//	Transport causes DNS lookups (pkg/headers/transport.go:203)         FuzzTransportHeader in proxy/rtsp
+//	Transport causes DNS lookups (pkg/headers/transport.go:203)         FuzzTransportHeader in proxy/protocol/rtsp
 //	a URL or header over 2048 bytes, or 256 headers, closes (pkg/base)  TestLongRequests
 //	any 4xx response closes the connection (server_session.go)          TestInvalidRequests
 //	each invalid packet is logged (server_session_media.go:438)         TestReceiverReportsInStatus

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // An httpPeerUpstream is a peerUpstream that can also send HTTP requests to the peer.

@@ -21,10 +21,10 @@ import (
 
 	"weir/admission"
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

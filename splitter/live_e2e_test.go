@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 )
 
 // A new viewer starts at the last keyframe without waiting for the next, and RTP-Info matches its first packets.

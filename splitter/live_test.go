@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 	"weir/splitter/internal/live"
 )

@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 	"weir/splitter/frames"
 )
 

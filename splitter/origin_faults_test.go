@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
 )
 
 // An origin's protocol errors reach viewers as 502, 503 or 504, and leave no feed behind. Only a silent origin makes

@@ -18,11 +18,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/sdp"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 	"weir/splitter/internal/live"
 )

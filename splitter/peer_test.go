@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // An edge that has failed over from a dead peer to the origin serves other edges from that pull.

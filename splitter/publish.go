@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/httprule"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/publish"
 	"weir/splitter/internal/push"

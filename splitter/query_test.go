@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

@@ -22,10 +22,10 @@ import (
 
 	"weir/admission"
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 )
 
 // startGuardedEdge runs a splitter behind real admission control and returns its HTTP URL.

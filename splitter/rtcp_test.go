@@ -9,11 +9,11 @@ import (
 
 	"github.com/pion/rtcp"
 
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

@@ -14,9 +14,9 @@ import (
 
 	"weir/admission"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // userHA1 is the digest HA1 of the user ann, whose password is "sesame".

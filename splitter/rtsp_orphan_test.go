@@ -6,13 +6,13 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A UDP session without a connection or RTCP times out, and other viewers are unaffected.
-// TestOrphanLivesWhileClientReports in proxy/rtsp covers a session that sends RTCP.
+// TestOrphanLivesWhileClientReports in proxy/protocol/rtsp covers a session that sends RTCP.
 func TestOrphanedSessionTimesOut(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})

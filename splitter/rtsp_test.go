@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 )
 
 // PLAY of a live stream starts at the live edge at normal speed, whatever Range, Scale and Speed it has.

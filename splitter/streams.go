@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/builtin"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/builtin"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/protocol/snapshot"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 )

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/mpegts"
 )
 

@@ -12,16 +12,16 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/front"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/front"
 	"weir/splitter/internal/format/tsrtp"
 )
 
 // startTSOrigin runs an origin that loops 8 s of MPEG-TS over RTP, and returns its URL and those bytes.
 func startTSOrigin(t testing.TB) (url string, stream []byte) {
 	t.Helper()
-	stream, err := os.ReadFile("../proxy/origintest/clip.ts")
+	stream, err := os.ReadFile("../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	const piece = 7 * 188
 	at, seq := 0, uint16(0)

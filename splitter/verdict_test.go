@@ -15,12 +15,12 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/format/wire"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
-	"weir/proxy/search"
-	"weir/proxy/wire"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter"
 )
 

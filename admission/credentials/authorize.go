@@ -14,8 +14,8 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/outcome"
 )
 
 // authorize tries each source of credentials in turn. It stores in v the first grant that covers the request. query is

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // digest verifies the Digest credentials in v.Authorization. Its refusals include new challenges. A correct response

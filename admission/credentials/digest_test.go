@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/auth"
-	"weir/proxy/wire"
+	"weir/proxy/format/auth"
+	"weir/proxy/format/wire"
 )
 
 // digestAuthorization returns the Authorization header that a client sends in response to challenges.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/config/pathrule"
 	"weir/proxy/optional"
-	"weir/proxy/pathrule"
 )
 
 // A Grant is the identity and the permissions that valid credentials give a viewer. Grants are shared and must not be

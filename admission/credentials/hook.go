@@ -17,7 +17,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 const (

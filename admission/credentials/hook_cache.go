@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // maxHookResults is the number of cached approvals, and the number of cached denials.

@@ -19,7 +19,7 @@ import (
 	"github.com/MicahParks/jwkset"
 	"github.com/golang-jwt/jwt/v5"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // maxPermission is the maximum length of a permission's regular expression in bytes.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 const (

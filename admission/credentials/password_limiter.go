@@ -13,7 +13,7 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 const (

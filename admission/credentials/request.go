@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/roster"
 )
 
 const (

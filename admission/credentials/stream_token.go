@@ -7,10 +7,10 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/pathrule"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // The scope of a stream token has one path on each line, in which # stands for a number. Each opens a stream, or a file

@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"weir/proxy"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // maxUserName is the maximum length of a user name in bytes.

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // PollInterval is how often a file is checked for changes.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // A Key identifies a cached resource; Vary then selects among its variants. It holds the host, path and query that are

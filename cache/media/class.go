@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A FileClass is the role of a file in HLS or DASH playback.

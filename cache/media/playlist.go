@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/manifest"
 )
 
 // A PlaylistSummary is the cache's immutable summary of an HLS playlist or a DASH MPD. Its URIs are resolved to targets

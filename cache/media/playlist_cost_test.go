@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/manifest"
 )
 
 // Reusing the folder of the previous URI never changes a result.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // readFixture returns a playlist or MPD that was recorded from ffmpeg or gohlslib.

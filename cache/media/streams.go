@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // A StreamTracker tracks the playlists in use: their segments, their position, and when they last advanced. It is

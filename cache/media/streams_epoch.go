@@ -14,7 +14,7 @@ import (
 
 	"weir/cache/keys"
 	"weir/cache/rules"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // Segment names get reused when an encoder restarts, a VOD asset is re-encoded or an init segment is rewritten. Only

@@ -5,7 +5,7 @@ import (
 
 	"weir/cache/keys"
 	"weir/cache/rules"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // rangesByFile holds the byte ranges that a manifest lists of each file, in the manifest's order. No list is empty.

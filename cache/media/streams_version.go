@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // A trackedStream is the state of one playlist in a StreamTracker.

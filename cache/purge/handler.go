@@ -58,7 +58,7 @@ const (
 	maxListLimit     = 10_000   // largest limit parameter
 )
 
-// A handler serves the cache's admin API. It relies on proxy/admin to check the token and to reject cross-site
+// A handler serves the cache's admin API. It relies on proxy/server/admin to check the token and to reject cross-site
 // requests.
 type handler struct {
 	store     PurgeableCache

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // HasNoTransform reports whether Cache-Control forbids proxies to transform the content (RFC 9110 §7.7).

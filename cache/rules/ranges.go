@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // maxRanges is the most ranges that a request may have. Players request one, and PDF readers a few. Many ranges are a

@@ -16,10 +16,10 @@ import (
 
 	"weir/cache/internal/popularity"
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/inherit"
-	"weir/proxy/osfile"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/inherit"
+	"weir/proxy/sys/osfile"
 )
 
 const (

@@ -1,6 +1,6 @@
 package store
 
-import "weir/proxy/host"
+import "weir/proxy/sys/host"
 
 // reservedSpace returns how many bytes to keep free on a file system of the given size: 2%, but between 1 MiB and 1
 // GiB.

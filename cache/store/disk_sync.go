@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/osfile"
+	"weir/proxy/sys/osfile"
 )
 
 // syncTimeout is how long SyncRemovals waits for the writers.

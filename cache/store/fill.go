@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 )
 
 // A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it, but a

@@ -5,7 +5,7 @@ import (
 	"io"
 	"slices"
 
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 )
 
 // On a slow link, a slice may begin in the middle of a chunk, so that the requested bytes come first. The chunk then

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"weir/proxy/osfile"
+	"weir/proxy/sys/osfile"
 )
 
 // Files hold JSON in which every string is transcoded from Latin-1. URLs and headers need not be valid UTF-8, and

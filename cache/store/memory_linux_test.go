@@ -14,7 +14,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 )
 
 // rss returns the resident set size of the process in bytes.

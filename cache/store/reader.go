@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 )
 
 // A Reader reads a byte range of an object, which may still be filling. It is not safe for concurrent use.

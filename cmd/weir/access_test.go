@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 )
 
 func TestViewersWithoutBackChannelShareThePull(t *testing.T) {

@@ -62,7 +62,7 @@ func TestCommandsOfManual(t *testing.T) {
 func originFiles(t *testing.T) string {
 	t.Helper()
 	site := t.TempDir()
-	clip, err := os.ReadFile(filepath.Join("..", "..", "proxy", "origintest", "clip.ts"))
+	clip, err := os.ReadFile(filepath.Join("..", "..", "proxy", "server", "origintest", "clip.ts"))
 	proxytest.Must(t, err)
 	for _, name := range []string{"live/index.m3u8", "live/news.m3u8", "vod/movie/main.m3u8"} {
 		folder := filepath.Join(site, filepath.Dir(name))

@@ -17,10 +17,10 @@ import (
 
 	"weir/passthrough"
 	"weir/proxy"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
-	"weir/proxy/wire"
 	"weir/splitter"
 )
 

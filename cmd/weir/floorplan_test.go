@@ -10,18 +10,18 @@ import (
 // Groups of packages for floorPlan. Each is a list of patterns, relative to the module and separated by spaces.
 // "a/..." matches a and every package below it, "a/*" only those below it.
 const (
-	system = " proxy/tcp proxy/udp proxy/inherit proxy/cgroup proxy/moment proxy/textfile proxy/filelock " +
-		"proxy/diskspace proxy/prefetch proxy/poison proxy/host proxy/durable proxy/localfile "
-	formats = " proxy/wire proxy/sdp proxy/rtp proxy/playlist proxy/auth proxy/login proxy/dtlssrtp proxy/pathrule " +
-		"proxy/pathtoken " +
-		"proxy/cachecontrol proxy/search proxy/manifesturi proxy/egress proxy/optional proxy/internal/simulated " +
-		"proxy/hashlru proxy/verdict proxy/renumber "
-	state = " proxy/source proxy/m3u proxy/stream proxy/event proxy/alert proxy/problem proxy/webui " +
-		"proxy/declaration proxy/outcome proxy/roster proxy/internal/readiness "
+	system = " proxy/sys/tcp proxy/sys/udp proxy/sys/inherit proxy/cgroup proxy/sys/moment proxy/sys/textfile proxy/filelock " +
+		"proxy/diskspace proxy/prefetch proxy/sys/poison proxy/sys/host proxy/durable proxy/localfile "
+	formats = " proxy/format/wire proxy/format/sdp proxy/format/rtp proxy/format/playlist proxy/format/auth proxy/policy/login proxy/format/dtlssrtp proxy/config/pathrule " +
+		"proxy/format/pathtoken " +
+		"proxy/format/cachecontrol proxy/policy/search proxy/format/manifesturi proxy/sys/egress proxy/optional proxy/internal/simulated " +
+		"proxy/sys/hashlru proxy/policy/verdict proxy/policy/renumber "
+	state = " proxy/config/source proxy/config/m3u proxy/monitor/stream proxy/monitor/event proxy/monitor/alert proxy/format/problem proxy/monitor/webui " +
+		"proxy/declaration proxy/monitor/outcome proxy/traffic/roster proxy/internal/readiness "
 	contract  = " proxy " + state
-	endpoints = " proxy/rtsp proxy/rtspclient proxy/viewer proxy/forward proxy/httprule proxy/s3 proxy/manifest " +
-		"proxy/icecast proxy/uplink proxy/builtin "
-	services  = " proxy/front proxy/admin proxy/cluster proxy/access proxy/origintest "
+	endpoints = " proxy/protocol/rtsp proxy/protocol/rtspclient proxy/viewer proxy/protocol/forward proxy/traffic/httprule proxy/protocol/s3 proxy/traffic/manifest " +
+		"proxy/protocol/icecast proxy/traffic/uplink proxy/traffic/builtin "
+	services  = " proxy/server/front proxy/server/admin proxy/server/cluster proxy/monitor/access proxy/server/origintest "
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
 	// The layers of the splitter.
@@ -44,17 +44,17 @@ type layer struct{ packages, mayImport string }
 
 // floorPlan lists the layers of ARCHITECTURE.md. The first row that matches a package applies.
 var floorPlan = []layer{
-	{"proxy/wire", ""},
+	{"proxy/format/wire", ""},
 	{system + formats, system + formats},
 	{"proxy", system + formats},
 	{state, system + formats + contract},
-	{"proxy/viewer", system + formats + contract + "proxy/rtspclient"},
-	{"proxy/httprule proxy/manifest", system + formats + contract + "proxy/forward"},
-	{"proxy/uplink", system + formats + contract + "proxy/manifest"},
-	{"proxy/builtin", system + formats + contract + "proxy/uplink"},
+	{"proxy/viewer", system + formats + contract + "proxy/protocol/rtspclient"},
+	{"proxy/traffic/httprule proxy/traffic/manifest", system + formats + contract + "proxy/protocol/forward"},
+	{"proxy/traffic/uplink", system + formats + contract + "proxy/traffic/manifest"},
+	{"proxy/traffic/builtin", system + formats + contract + "proxy/traffic/uplink"},
 	{endpoints, system + formats + contract},
-	{"proxy/front/internal/h2", system}, // it knows no caches and no viewers
-	{"proxy/front", base + "proxy/front/internal/h2"},
+	{"proxy/server/front/internal/h2", system}, // it knows no caches and no viewers
+	{"proxy/server/front", base + "proxy/server/front/internal/h2"},
 	{services, base},
 
 	{"splitter/internal/format/codec", system + formats},
@@ -86,7 +86,7 @@ var floorPlan = []layer{
 	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
 	{"cmd/weir/weircmd", "proxy cmd/weir/internal/cmdline"},
 	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
-	{"deploy/... proxy/search/searchtest proxy/httprule/bench", ""}, // only tests
+	{"deploy/... proxy/proxytest/searchtest proxy/traffic/httprule/bench", ""}, // only tests
 }
 
 // TestFloorPlan checks the imports of every package against floorPlan.

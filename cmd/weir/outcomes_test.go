@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // requestID sends a request with pairs of header names and values, and returns the IDs in its response.

@@ -17,11 +17,11 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/rtcclient"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/origintest"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
+	"weir/proxy/server/origintest"
 )
 
 // A program is the real main in a process of its own. The strings are the URLs of its listeners.

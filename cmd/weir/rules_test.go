@@ -16,9 +16,9 @@ import (
 	"github.com/pires/go-proxyproto"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A rawClient sends requests as they are written, on one connection. All but the first can take the fast path.

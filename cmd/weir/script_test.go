@@ -23,9 +23,9 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
-	"weir/proxy/wire"
 )
 
 // viewersMain is the main function of the "crowd" command, which plays one stream with many viewers until SIGINT. It

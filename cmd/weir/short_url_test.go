@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func TestShortPlaylistURL(t *testing.T) {

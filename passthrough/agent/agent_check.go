@@ -12,7 +12,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 )
 
 const (

@@ -13,9 +13,9 @@ import (
 
 	"weir/passthrough/report"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // fakePeers is a cluster that records the last published report and counts the reports.

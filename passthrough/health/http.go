@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/protocol/forward"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // target returns the Target for a URL.

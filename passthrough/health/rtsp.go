@@ -7,9 +7,9 @@ import (
 	"strconv"
 
 	"weir/proxy"
-	"weir/proxy/auth"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/auth"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 )
 
 // An rtspClient sends RTSP requests sequentially on one connection.

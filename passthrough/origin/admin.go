@@ -16,7 +16,7 @@ import (
 
 var _ proxy.AdminProvider = (*Balancer)(nil)
 
-// Admin implements [proxy.AdminProvider]. The handler is mounted behind proxy/admin, which checks the token and rejects
+// Admin implements [proxy.AdminProvider]. The handler is mounted behind proxy/server/admin, which checks the token and rejects
 // cross-site requests. It serves:
 //
 //	GET /list           lists the origins, as in Status

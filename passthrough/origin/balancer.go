@@ -41,13 +41,13 @@ import (
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/download"
 	"weir/proxy"
-	"weir/proxy/login"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/pathrule"
-	"weir/proxy/renumber"
-	"weir/proxy/search"
-	"weir/proxy/stream"
-	"weir/proxy/uplink"
+	"weir/proxy/policy/login"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/uplink"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 
 	"weir/passthrough"
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 
 	"weir/passthrough/internal/capacity"
 	"weir/proxy"
-	"weir/proxy/login"
-	"weir/proxy/moment"
-	"weir/proxy/outcome"
-	"weir/proxy/tcp"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/login"
+	"weir/proxy/sys/moment"
+	"weir/proxy/sys/tcp"
+	"weir/proxy/traffic/uplink"
 )
 
 // DialRTSP implements [proxy.Upstream]. It tries the candidates in order. The session counts toward the origin's load

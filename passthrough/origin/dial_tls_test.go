@@ -13,9 +13,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func TestTrust(t *testing.T) {

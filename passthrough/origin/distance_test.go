@@ -15,7 +15,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 )
 
 // A distantOrigin is an HTTP origin on simulated time, whose dials take a round trip.

@@ -11,9 +11,9 @@ import (
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/folder"
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/outcome"
-	"weir/proxy/pathrule"
-	"weir/proxy/search"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
 )
 
 var _ search.LocalFiles = (*Balancer)(nil)

@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // firstChoices returns how often each origin is the first choice in n selections.

@@ -11,7 +11,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // A healthRecorder applies the results of dials, sessions and probes to the state of origins. It reports changes to the

@@ -18,14 +18,14 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/egress"
-	"weir/proxy/forward"
-	"weir/proxy/icecast"
-	"weir/proxy/login"
-	"weir/proxy/manifest"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/login"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/protocol/icecast"
+	"weir/proxy/sys/egress"
+	"weir/proxy/traffic/manifest"
+	"weir/proxy/traffic/uplink"
 )
 
 // RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.

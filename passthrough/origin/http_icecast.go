@@ -12,8 +12,8 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/icecast"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/icecast"
 )
 
 // An Icecast mount exists at the one origin that has its encoder. Commands about it are searched for like a stream, so

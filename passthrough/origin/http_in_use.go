@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/forward"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
 )
 
 // The origin in use is the one that has served the start of a download, or the client's playlist. Two answers of other

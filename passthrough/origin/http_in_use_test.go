@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // A falteringOrigin serves one body at all paths, and may pause.

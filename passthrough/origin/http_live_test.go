@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A liveOrigin serves a six-segment live playlist and its segments in any directory. The target duration is long, so

@@ -12,9 +12,9 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/manifesturi"
-	"weir/proxy/playlist"
+	"weir/proxy/format/manifesturi"
+	"weir/proxy/format/playlist"
+	"weir/proxy/traffic/manifest"
 )
 
 // The URIs of a manifest are rewritten as it arrives from its origin, and thus once per fill, and in every mode. It

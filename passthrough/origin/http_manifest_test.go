@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/proxy/proxytest"
 )
 

@@ -16,7 +16,7 @@ import (
 
 	"weir/passthrough/internal/download"
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // mirrors returns a round-robin balancer with two origins that serve the same file with different ETags.

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // statusOrigin returns an origin that responds to paths under /live/ with code, or not at all if code is 0.

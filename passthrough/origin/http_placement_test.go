@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // A packager is an origin of a live stream with 2 s segments, which all have its name as their content.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/renumber"
 	"weir/proxy/proxytest"
-	"weir/proxy/renumber"
 )
 
 // An ingestPair is two origins that write HLS like SRS, with segments of 5 s and a session for each viewer, for the

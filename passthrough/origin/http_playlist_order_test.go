@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"weir/proxy/manifest"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/manifest"
 )
 
 // pollPlaylist reloads a playlist like a player until stop is closed, and fails the test if it moves backward.

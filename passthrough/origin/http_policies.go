@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/search"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/outcome"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
 )
 
 // maxRedirects limits the redirects between origins that one attempt follows.

@@ -6,8 +6,8 @@ import (
 	"net/http"
 	"testing"
 
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 )
 
 func TestRedirectsBetweenOrigins(t *testing.T) {

@@ -19,7 +19,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 )
 
 func TestKilledOriginIsNotSeen(t *testing.T) {

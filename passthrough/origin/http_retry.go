@@ -13,9 +13,9 @@ import (
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
 )
 
 func isGetOrHead(req *http.Request) bool {

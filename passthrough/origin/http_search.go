@@ -13,10 +13,10 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/icecast"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/icecast"
+	"weir/proxy/traffic/httprule"
 )
 
 // maxSignalingBody limits the SDP of a WHEP or WHIP request that is kept for a second origin.

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // timedRequest sends a request with a header timeout of three seconds, and returns the viewer's status code and the

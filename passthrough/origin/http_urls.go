@@ -11,9 +11,9 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifesturi"
-	"weir/proxy/pathtoken"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/manifesturi"
+	"weir/proxy/format/pathtoken"
 )
 
 // An exchange is the response of an origin, with what it takes to map the URLs in it to paths at the edge.

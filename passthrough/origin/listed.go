@@ -9,7 +9,7 @@ import (
 
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 // A listed source gets entries in the table when it is dialed, but neither health checks nor DNS monitoring.

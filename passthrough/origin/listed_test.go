@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 func TestListedSourcesAreCheap(t *testing.T) {

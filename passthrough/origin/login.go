@@ -10,7 +10,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/login"
+	"weir/proxy/policy/login"
 )
 
 // Intervals at which a probe sends DESCRIBE to verify a source's URL and credentials. Cameras lock out clients after

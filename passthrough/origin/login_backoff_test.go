@@ -11,7 +11,7 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/login"
+	"weir/proxy/policy/login"
 	"weir/proxy/proxytest"
 )
 

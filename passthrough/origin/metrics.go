@@ -10,8 +10,8 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/download"
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 )
 
 const originMetricPrefix = "weir_passthrough_origin_"

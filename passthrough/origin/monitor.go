@@ -10,7 +10,7 @@ import (
 
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/login"
+	"weir/proxy/policy/login"
 )
 
 // A monitor resolves the hostnames of entries (resolve.go), and probes their origins (probe.go).

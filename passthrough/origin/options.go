@@ -11,7 +11,7 @@ import (
 	"weir/passthrough/failover"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // Options configures a Balancer. Origins and sources are stored unparsed, because package flag would print a rejected

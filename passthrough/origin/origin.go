@@ -19,9 +19,9 @@ import (
 	"weir/passthrough/internal/folder"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/moment"
 )
 
 // An origin is one server, that is, one resolved address of an Entry. Everything but its originState is

@@ -11,7 +11,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // A protocol selects a set of pools. It is the Protocol of an entry in [proxy.Schemes], or anyLive.

@@ -12,8 +12,8 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 )
 
 // candidateNames returns the sorted names of the candidates for q.

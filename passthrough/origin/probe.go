@@ -13,7 +13,7 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // probed returns the origins of s that need health checks.

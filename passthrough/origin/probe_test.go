@@ -14,9 +14,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A fakeNetwork is a dialer that records dials and can refuse them. It is sufficient for TCP probes.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/outcome"
-	"weir/proxy/search"
-	"weir/proxy/uplink"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/uplink"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 )
 
 // A queueTest has origins that take as long as the query of a request says. Only 192.0.2.1 has /only.ts.

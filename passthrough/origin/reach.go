@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/proxy/optional"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy/config/pathrule"
 	"weir/proxy/optional"
-	"weir/proxy/pathrule"
 )
 
 // This file finds out whether the origins of a pool answer this edge; see reach.go.

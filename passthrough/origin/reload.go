@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough/internal/catalog"
-	"weir/proxy/egress"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
+	"weir/proxy/sys/egress"
 )
 
 // Configure replaces the origins and sources with those of o, without interrupting viewers. It ignores the other fields

@@ -8,10 +8,10 @@ import (
 
 	"weir/passthrough"
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 )
 
 // The new address has the origin name of the old one, which a failover would otherwise avoid.

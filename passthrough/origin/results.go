@@ -6,7 +6,7 @@ import (
 
 	"weir/passthrough/internal/consistency"
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // meterOf returns the meter of the results of o. It is created on first use, because most listed channels stay idle.

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
 )
 
 // newSearch returns the search for r, a resource of the pool p.

@@ -9,8 +9,8 @@ import (
 
 	"weir/passthrough/internal/catalog"
 	"weir/proxy"
-	"weir/proxy/source"
-	"weir/proxy/udp"
+	"weir/proxy/config/source"
+	"weir/proxy/sys/udp"
 )
 
 // errNotRelayed is returned when the relay dials a source that is not an RTSP server.

@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 // The link to a UDP source carries its options in the URL and counts as a session. Its reader determines the source's

@@ -9,9 +9,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 )
 
 // Status is the balancer's section of /status.json.

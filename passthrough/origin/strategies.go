@@ -6,7 +6,7 @@ import (
 	"math/rand/v2"
 	"slices"
 
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // strategies lists the valid values of -origin.balance.

@@ -4,8 +4,8 @@ import (
 	"slices"
 
 	"weir/passthrough/health"
-	"weir/proxy/event"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 )
 
 var _ stream.Catalog = (*Balancer)(nil)

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/passthrough/internal/catalog"
-	"weir/proxy/pathrule"
-	"weir/proxy/search"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/policy/search"
 )
 
 // An originTable maps paths to pools of origins. Each configuration entry belongs to the pools of its path prefixes and

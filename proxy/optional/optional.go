@@ -7,7 +7,7 @@ import (
 	"net/http"
 	"net/netip"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A DeliveryCounter is a proxy.Ticket that counts responses by D, which is proxy.Delivery.

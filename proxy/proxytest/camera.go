@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A Camera generates the RTP packets of a live source, with H.264 video on track 0 and an audio track.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // RTSPConn returns both ends of a TCP connection on which the client has sent request. c is what the front would pass

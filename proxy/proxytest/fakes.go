@@ -12,7 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // Env returns a [proxy.Env] with a *NextHandler, an *Upstream, a *FakeAdmitter, a new *prometheus.Registry, and no

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // A fakeOrigin serves the same live stream on every path, over TCP only. It suffices for the conformance suite; package

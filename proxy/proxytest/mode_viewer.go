@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
 )
 
 const describe = "DESCRIBE rtsp://edge.example/%s RTSP/1.0\r\nCSeq: 7\r\nAccept: application/sdp\r\nUser-Agent: " +

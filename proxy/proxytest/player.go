@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 )
 
 // OverTCP is the Transport header for a track on interleaved channels 0 and 1.

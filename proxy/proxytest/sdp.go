@@ -3,7 +3,7 @@ package proxytest
 import (
 	"testing"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // SDP fragments, and complete descriptions built from them. Video is always track 0.

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/hls"
 	"weir/splitter/mp4"
 )

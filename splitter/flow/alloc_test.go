@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // frameSender returns a function that ingests one video frame of n small packets. It does not allocate.

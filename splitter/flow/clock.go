@@ -3,7 +3,7 @@ package flow
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/timeline"
 )
 

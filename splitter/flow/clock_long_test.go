@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A data track whose timestamps stand still, or that is silent for hours, does not affect media time: video resumes

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A simulatedTrack generates the packets of one track during one epoch.

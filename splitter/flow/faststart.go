@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A gopCatchUp gives a viewer a fast start: at the last keyframe, but without added latency. The cached GOP is sent

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // readInterleaved reads everything as a TCP viewer does: packet by packet where a rewrite is needed, and otherwise in

@@ -27,8 +27,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // A Flow is the media of one live stream. It takes RTP packets from successive sources, renumbers them into one

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A Forwarder makes one flow the source of another. It passes each packet on as it arrives, with the first flow's lock

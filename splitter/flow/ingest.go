@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/udp"
 )
 
 // Packet ingests one RTP packet of a track of the current source. It does not retain pkt.

@@ -7,7 +7,7 @@ import (
 
 	pion "github.com/pion/rtp"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // BenchmarkIngest measures the cost per ingested packet, which is independent of the number of viewers.

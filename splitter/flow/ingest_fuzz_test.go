@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // FuzzIngest checks that, whatever a source sends, the ring holds whole interleaved frames in order and every viewer

@@ -9,8 +9,8 @@ import (
 
 	pion "github.com/pion/rtp"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // A camera is a flow without receivers, together with a source that feeds it.

@@ -3,8 +3,8 @@ package flow
 import (
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // primaryVideoState is the state of a flow's first video track. Readers start at its keyframes, and pending packets are

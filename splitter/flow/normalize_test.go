@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // Packagers get a jump removed. RTSP viewers get the source's timestamps, with a clock mapping that follows them.

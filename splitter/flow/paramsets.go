@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // parameterSets tracks the SPS, PPS and VPS of the primary video track. Viewers know the sets in their SDP, but a

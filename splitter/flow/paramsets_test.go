@@ -9,7 +9,7 @@ import (
 
 	pion "github.com/pion/rtp"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 const (

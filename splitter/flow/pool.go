@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // A FanoutPool holds what all flows of an edge share: the fan-out workers and the memory budget for GOP caches.

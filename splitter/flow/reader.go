@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"weak"
 
-	"weir/proxy/poison"
+	"weir/proxy/sys/poison"
 )
 
 // A slab that has left the cache is reused if no reader can still see it. With many streams, allocating and collecting

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // A pooledCamera sends GOPs of one second to a flow that reuses its slabs.

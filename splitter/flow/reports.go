@@ -8,7 +8,7 @@ import (
 	"github.com/pion/rtcp"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // Sender reports (RFC 3550 §6) are stored in the ring, so that they reach every viewer in order and in the same writes

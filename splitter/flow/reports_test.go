@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // lastReport returns the LSR value of a track's newest sender report after at.

@@ -3,7 +3,7 @@ package flow
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A source's clock drifts from the wall clock, so the mapping from RTP timestamps to media time is corrected in small

@@ -5,7 +5,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A sparse track may be silent for minutes, and its timestamps may lie ahead or behind. It therefore has no clock and

@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A near-VOD viewer that seeks moves between flows with the same tracks. The player must see one stream with continuous

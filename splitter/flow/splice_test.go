@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A viewer that moves to another flow gets continuous sequence numbers and timestamps, also in sender reports.

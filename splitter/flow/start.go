@@ -3,7 +3,7 @@ package flow
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // Start modes for FindStart. The first three are the values of -splitter.start.

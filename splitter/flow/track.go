@@ -7,8 +7,8 @@ import (
 	"hash/fnv"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // An rtpTrackState holds one track's RTP rewriting state and its mapping to the flow's media clock. Flow.mu guards it.

@@ -3,8 +3,8 @@ package flow
 import (
 	"slices"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 )

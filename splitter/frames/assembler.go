@@ -4,7 +4,7 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpav1"
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // maxFrameSize bounds a video frame, in bytes. A source whose timestamps stand still never starts a new frame.

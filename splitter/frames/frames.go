@@ -14,7 +14,7 @@ package frames
 import (
 	"strconv"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )

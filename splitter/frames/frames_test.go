@@ -3,8 +3,8 @@ package frames
 import (
 	"testing"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // If the SPS gives no reorder depth, DTS still increases, and stops exceeding PTS after the first frames.

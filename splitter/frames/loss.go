@@ -1,6 +1,6 @@
 package frames
 
-import "weir/proxy/rtp"
+import "weir/proxy/format/rtp"
 
 // maxMisorder is how many sequence numbers a late packet may be behind (RFC 3550 §A.1).
 const maxMisorder = 100

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 )
 

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // parseMedia returns the SDP media section for one track.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/rtpjpeg"
 )

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 )
 

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"sync/atomic"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )

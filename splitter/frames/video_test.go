@@ -15,8 +15,8 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
 	pion "github.com/pion/rtp"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )

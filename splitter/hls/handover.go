@@ -12,7 +12,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"
 )

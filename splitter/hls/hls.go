@@ -23,7 +23,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/timeline"
 	"weir/splitter/mp4"

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/mp4"
 )
 

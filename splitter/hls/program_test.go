@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/scte35"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/sdp"
 )
 
 // When audio stops, as with a muted microphone, silence is added up to the newest video frame so that playback

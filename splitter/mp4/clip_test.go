@@ -10,8 +10,8 @@ import (
 	"slices"
 	"testing"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 )
 
 // packageAll returns the MP4 stream that a viewer of src receives.

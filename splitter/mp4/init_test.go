@@ -4,7 +4,7 @@ import (
 	"encoding/json"
 	"testing"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 )

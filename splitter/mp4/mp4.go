@@ -16,7 +16,7 @@ import (
 	"errors"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

@@ -12,7 +12,7 @@ import (
 
 // The MIME type names the audio codec that was left out, so that the player page can explain the silence.
 func TestTypeNamesOmittedAudio(t *testing.T) {
-	file, err := os.ReadFile("../../proxy/origintest/clip.ts")
+	file, err := os.ReadFile("../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))

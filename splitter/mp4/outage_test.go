@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 )

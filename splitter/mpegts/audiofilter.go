@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 	"slices"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 )
 

@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 )

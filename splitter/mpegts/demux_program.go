@@ -3,7 +3,7 @@ package mpegts
 import (
 	"fmt"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/teletext"
 )

@@ -5,7 +5,7 @@ import (
 	"cmp"
 	"slices"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 )
 

@@ -18,7 +18,7 @@ import (
 // A stream that restarts begins a new epoch, and a 33-bit wraparound does not. A damaged PTS costs only its frame.
 func TestClockJumps(t *testing.T) {
 	t.Parallel()
-	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	f := func(name string, stream []byte, epochs int) {
 		t.Helper()
@@ -226,7 +226,7 @@ func shiftPTS(stream []byte, ticks int64) []byte {
 
 // fuzzDamagedClip fuzzes read with excerpts of the test clip in which one byte is changed.
 func fuzzDamagedClip(f *testing.F, read func(t *testing.T, stream []byte)) {
-	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../proxy/server/origintest/clip.ts")
 	proxytest.Must(f, err)
 	for _, n := range []int{0, 20, 400} { // PSI, followed by video or audio
 		f.Add(slices.Concat(clip[:3*packetSize], clip[n*packetSize:][:8*packetSize]), 3, byte(7))

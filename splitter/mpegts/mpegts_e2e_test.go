@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 )
 

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/media"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

@@ -1,7 +1,7 @@
 package mpegts
 
 import (
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/standalone"
 )

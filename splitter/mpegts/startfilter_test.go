@@ -9,15 +9,15 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/codec"
 )
 
 func clipFile(t *testing.T) []byte {
 	t.Helper()
-	clip, err := os.ReadFile("../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	return clip
 }

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/net/ipv4"
 
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // A SocketConfig holds the options of a multicast or push socket.

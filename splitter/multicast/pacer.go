@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"
 )

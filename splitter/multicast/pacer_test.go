@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/mpegts"

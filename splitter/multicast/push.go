@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // A PushTarget is a configured UDP or RTP target to which a stream is sent continuously, without any viewer's request.

@@ -7,7 +7,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // Describe returns the SDP of a push from the given source address. session is the stream's own SDP, which is used only

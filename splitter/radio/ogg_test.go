@@ -7,8 +7,8 @@ import (
 	"slices"
 	"testing"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 )
 
 // An opusSource is a PacketReader of 20 ms Opus packets, whose sizes cross the lacing boundaries.

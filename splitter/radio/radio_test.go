@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 )
 

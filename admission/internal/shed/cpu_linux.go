@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // A cpuSampler measures the CPU of this process. It is not safe for concurrent use.

@@ -7,7 +7,7 @@ import (
 	"os"
 	"time"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // If the process has more than manyFiles open files, it counts them only once per manyFilesInterval, because listing

@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/proxy/host"
 	"weir/proxy/proxytest"
+	"weir/proxy/sys/host"
 )
 
 // writeGroup writes a file in a fake cgroup hierarchy.

@@ -18,9 +18,9 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/hashlru"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/sys/hashlru"
 )
 
 // The lifetimes and limits of probes.

@@ -26,10 +26,10 @@ import (
 
 	"weir/cache/internal/sharing"
 	"weir/cache/rules"
-	"weir/proxy/hashlru"
-	"weir/proxy/outcome"
-	"weir/proxy/search"
-	"weir/proxy/verdict"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/policy/verdict"
+	"weir/proxy/sys/hashlru"
 )
 
 const (

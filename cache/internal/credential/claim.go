@@ -9,8 +9,8 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/proxy"
-	"weir/proxy/search"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/search"
+	"weir/proxy/policy/verdict"
 )
 
 // A scope is what a viewer's verdict covers.

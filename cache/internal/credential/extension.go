@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/cache/internal/sharing"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/search"
-	"weir/proxy/verdict"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/search"
+	"weir/proxy/policy/verdict"
 )
 
 // This file extends a verdict from one segment to its rendition.

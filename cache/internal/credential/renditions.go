@@ -10,7 +10,7 @@ import (
 	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // Only a manifest shows which files are one rendition: episode1.ts and episode2.ts may be two segments, or two titles

@@ -11,7 +11,7 @@ import (
 	"weir/cache/internal/popularity"
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // TraitsOf returns what is known about the audience of a segment or media file. name is its path as it is sent.

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 func TestTitleOf(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // MinCompleteAge is how long a file must be unchanged before it counts as complete. Dates have whole seconds.

@@ -12,9 +12,9 @@ import (
 
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/hashlru"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/traffic/manifest"
 )
 
 // MaxStreams is the most playlists that are tracked at once.

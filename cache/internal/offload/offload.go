@@ -16,8 +16,8 @@ import (
 	"unicode"
 
 	"weir/cache/internal/sharing"
-	"weir/proxy/hashlru"
-	"weir/proxy/manifest"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/traffic/manifest"
 )
 
 const (

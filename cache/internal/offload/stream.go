@@ -12,9 +12,9 @@ import (
 
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/proxy/alert"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/playlist"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/alert"
 )
 
 // An alert needs minRepeats files that were fetched again. Those must be half of the bytes that viewers have got.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // An IdleTimer cancels an origin request if the header, or any read of the body, takes too long. The timer does

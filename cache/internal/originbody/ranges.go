@@ -13,7 +13,7 @@ import (
 
 	"weir/cache/rules"
 	"weir/cache/store"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 )
 
 // A RangeReader reads one byte range from a sequence of 206 responses, because an origin may return less than

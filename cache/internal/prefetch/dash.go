@@ -10,7 +10,7 @@ import (
 	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A track is a Representation. A segment's value is its number or time in the template, or its index in the list.

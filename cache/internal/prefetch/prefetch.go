@@ -8,8 +8,8 @@ import (
 	"weir/cache/internal/live"
 	"weir/cache/keys"
 	"weir/cache/media"
-	"weir/proxy/hashlru"
-	"weir/proxy/uplink"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/traffic/uplink"
 )
 
 const (

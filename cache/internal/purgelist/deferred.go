@@ -15,7 +15,7 @@ import (
 	"weir/cache/purge"
 	"weir/cache/store"
 	"weir/proxy"
-	"weir/proxy/osfile"
+	"weir/proxy/sys/osfile"
 )
 
 // Config configures a Deferred list.

@@ -11,10 +11,10 @@ import (
 
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file decides which other viewers may have the response to a Request.

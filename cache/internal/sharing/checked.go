@@ -9,7 +9,7 @@ import (
 
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // Under the rule option credential, a fill takes none of the steps. It sends what its leader has sent, and the response

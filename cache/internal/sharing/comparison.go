@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
+	"weir/proxy/traffic/manifest"
 )
 
 // This file finds the manifests that are served without a token, but pass one on to their URIs or to a cookie.

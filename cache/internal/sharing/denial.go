@@ -10,7 +10,7 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // A Denial says how likely a response is to mean "access denied".

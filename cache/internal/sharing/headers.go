@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/cache/rules"
-	"weir/proxy/httprule"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/traffic/httprule"
 )
 
 // strippedHeaders are never forwarded by default in a fill. They are not part of the cache key, and some origins take

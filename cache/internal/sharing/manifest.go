@@ -15,9 +15,9 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/search"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // An origin that gives a manifest to anyone may still make it for one viewer. The manifest may open a session in its

@@ -16,10 +16,10 @@ import (
 	"weir/cache/keys"
 	"weir/cache/media"
 	"weir/cache/rules"
-	"weir/proxy/hashlru"
-	"weir/proxy/manifest"
-	"weir/proxy/moment"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/sys/moment"
+	"weir/proxy/traffic/manifest"
 )
 
 const (

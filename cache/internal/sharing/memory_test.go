@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/cache/keys"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 func browse(m *Memory, header ...string) *Request {

@@ -28,8 +28,8 @@ import (
 	"weir/cache/media"
 	"weir/cache/rules"
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/httprule"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/traffic/httprule"
 )
 
 // A Request is a viewer's request reduced to what may be sent to the origin on behalf of several viewers.

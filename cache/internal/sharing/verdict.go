@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
 )
 
 const (

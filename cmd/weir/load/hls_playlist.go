@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // liveEdgeTargets is how many target durations before the end of a live playlist a player starts (RFC 8216 §6.3.3).

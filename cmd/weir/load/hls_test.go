@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A fakeSite is an HTTP origin without sockets, for tests in a synctest bubble.

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtspclient"
 )
 
 // maxViewers is the upper limit of -viewers, set by the number of local ports.

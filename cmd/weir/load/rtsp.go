@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync/atomic"
 
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtspclient"
 )
 
 // An rtspClient is a simulated RTSP viewer.

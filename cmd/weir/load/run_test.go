@@ -18,9 +18,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func TestLoadQuantiles(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/rtcclient"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/rtp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
 )
 
 // A whepClient is a simulated WebRTC viewer. It decrypts each packet, and requests no retransmissions.

@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"time"
 
-	"weir/proxy/moment"
+	"weir/proxy/sys/moment"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"sync"
 
-	"weir/proxy/source"
-	"weir/proxy/udp"
+	"weir/proxy/config/source"
+	"weir/proxy/sys/udp"
 )
 
 // A Catalog holds the sources: those of -source, those of channel lists, and the multicast groups that viewers may

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 func newCatalog(t *testing.T, sources ...string) *Catalog {

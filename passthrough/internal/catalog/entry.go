@@ -11,9 +11,9 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/egress"
-	"weir/proxy/pathrule"
-	"weir/proxy/s3"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/protocol/s3"
+	"weir/proxy/sys/egress"
 )
 
 // An Entry is one parsed -origin or -source entry, or a discovered origin. Its host may resolve to

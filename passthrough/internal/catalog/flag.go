@@ -4,8 +4,8 @@ import (
 	"regexp"
 	"strings"
 
-	"weir/proxy/pathrule"
-	"weir/proxy/source"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
 )
 
 // A ListFlag is a repeatable flag. One value may also hold several URLs separated by spaces or commas, as in an

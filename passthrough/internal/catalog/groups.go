@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/pathrule"
-	"weir/proxy/udp"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/sys/udp"
 )
 
 // Groups lists the multicast groups that viewers may request by address (see udp.ParseUDPXYPath).

@@ -13,10 +13,10 @@ import (
 
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/egress"
-	"weir/proxy/pathrule"
-	"weir/proxy/s3"
-	"weir/proxy/source"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
+	"weir/proxy/protocol/s3"
+	"weir/proxy/sys/egress"
 )
 
 // A role is the place of a URL in the configuration, which decides the options that it may have.

@@ -15,11 +15,11 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/sdp"
-	"weir/proxy/source"
-	"weir/proxy/textfile"
-	"weir/proxy/udp"
+	"weir/proxy/config/source"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/textfile"
+	"weir/proxy/sys/udp"
 )
 
 // maxBackups limits the backup URLs of one source.

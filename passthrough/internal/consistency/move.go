@@ -12,11 +12,11 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/renumber"
-	"weir/proxy/search"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // An origin to which an encoder has moved starts a playlist of its own. Unlike a replica that lags, it has no media

@@ -13,7 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 // A liveChannel passes versions of one playlist, with segments of 4 s, through a Tracker on simulated time.

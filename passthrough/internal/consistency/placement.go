@@ -7,8 +7,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 // Origins cut and number their segments independently, often under the same names. A client is therefore placed at one

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/renumber"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
 )
 
 // A Response is a response, and the name of the origin that sent it.

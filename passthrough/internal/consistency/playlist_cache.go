@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifest"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/traffic/manifest"
 )
 
 const (

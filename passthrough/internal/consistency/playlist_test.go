@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 func TestScanPlaylist(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/httprule"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/manifest"
 )
 
 const (

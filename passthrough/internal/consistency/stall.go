@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"weir/passthrough/internal/httpclient"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/manifest"
-	"weir/proxy/search"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/manifest"
 )
 
 const (

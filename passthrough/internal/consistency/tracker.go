@@ -19,9 +19,9 @@ import (
 	"go.uber.org/zap"
 	"golang.org/x/time/rate"
 
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/renumber"
+	"weir/proxy/format/playlist"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/traffic/manifest"
 )
 
 // maxStreamEntries limits the tables of a Tracker that have an entry for each manifest. Keys are hashes, so an entry

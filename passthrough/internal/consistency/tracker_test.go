@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 )
 
 func TestStreamKey(t *testing.T) {

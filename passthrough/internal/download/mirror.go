@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/hashlru"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/sys/hashlru"
 )
 
 // maxMirrors limits the number of ranged downloads whose origin is remembered, at about 150 bytes each.

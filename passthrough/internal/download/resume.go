@@ -15,9 +15,9 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/forward"
-	"weir/proxy/tcp"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/sys/tcp"
 )
 
 const (

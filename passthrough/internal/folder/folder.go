@@ -19,9 +19,9 @@ import (
 
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/osfile"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/sys/osfile"
+	"weir/proxy/traffic/httprule"
 )
 
 // A Transport is the [httpclient.Transport] of a folder. It has no connections.

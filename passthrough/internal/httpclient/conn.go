@@ -18,9 +18,9 @@ import (
 	"syscall"
 	"time"
 
-	"weir/proxy/forward"
-	"weir/proxy/moment"
-	"weir/proxy/tcp"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/sys/moment"
+	"weir/proxy/sys/tcp"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/proxy/forward"
-	"weir/proxy/tcp"
+	"weir/proxy/protocol/forward"
+	"weir/proxy/sys/tcp"
 )
 
 // Errors for aborted requests. ErrStalled counts against the origin; ErrHedged only means that

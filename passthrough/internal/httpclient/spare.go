@@ -12,8 +12,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/sys/moment"
 )
 
 // A new connection to a distant origin costs a viewer two or three round trips, so a transport keeps some ready. It

@@ -18,8 +18,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/forward"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/forward"
 )
 
 const (

@@ -19,7 +19,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/proxytest"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 )
 
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"

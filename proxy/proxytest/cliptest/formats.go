@@ -10,8 +10,8 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpmpeg1video"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 )
 
 // newPacket returns an RTP packet with a minimal header.

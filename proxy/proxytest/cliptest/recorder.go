@@ -3,7 +3,7 @@ package cliptest
 import (
 	"bytes"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // A DemuxSink collects the output of the MPEG-TS demuxer into a Clip. It implements mpegts.Sink.

@@ -11,9 +11,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/front"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/front"
+	"weir/proxy/server/origintest"
 )
 
 // Origin runs a test origin. By default it listens on an address of its own, where it can be restarted.

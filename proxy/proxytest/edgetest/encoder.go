@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // An Encoder publishes proxytest.SDPVideoAudio over RTSP and TCP.

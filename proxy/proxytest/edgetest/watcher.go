@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 )
 
 // A Watcher is a running RTSP viewer that records what it receives. It is safe for concurrent use.

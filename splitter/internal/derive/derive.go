@@ -17,7 +17,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/splitter/flow"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"

@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/outcome"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"

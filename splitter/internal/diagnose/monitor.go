@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/live"
 )

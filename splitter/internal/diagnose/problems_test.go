@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

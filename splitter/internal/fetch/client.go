@@ -22,7 +22,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/forward"
+	"weir/proxy/protocol/forward"
 	"weir/splitter/internal/live"
 )
 

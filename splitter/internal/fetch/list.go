@@ -13,8 +13,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/m3u"
-	"weir/proxy/textfile"
+	"weir/proxy/config/m3u"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/live"
 )
 

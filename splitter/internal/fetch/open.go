@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )

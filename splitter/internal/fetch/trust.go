@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 	"weir/splitter/internal/live"
 )
 

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )

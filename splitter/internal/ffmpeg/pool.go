@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
 	"weir/proxy"
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // The reasons why audio is not converted. Viewers may see them.

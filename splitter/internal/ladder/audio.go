@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/derive"

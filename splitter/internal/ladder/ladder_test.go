@@ -14,8 +14,8 @@ import (
 
 	"github.com/Eyevinn/mp4ff/mp4"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/dash"
 	"weir/splitter/flow"
 	"weir/splitter/frames"

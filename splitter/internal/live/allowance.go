@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/udp"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/sys/udp"
 )
 
 const (

@@ -1,8 +1,8 @@
 package live
 
 import (
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
 )
 
 // NoCatalog is the stream.Catalog of an upstream that has none. Any path may be a stream there.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // A Connect is what an RTMP origin gets in the connect command, beyond what follows from a stream's path. The origin

@@ -8,7 +8,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // labelTTL is how long a stream without a feed keeps its label after a request, as for a recording.

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // A feed that is pulled with a viewer's credential has a marker in its place, at the end of StreamKey.Query. Viewers

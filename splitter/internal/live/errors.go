@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtspclient"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/rtspclient"
 )
 
 var (

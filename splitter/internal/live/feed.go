@@ -10,11 +10,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/sdp"
-	"weir/proxy/source"
-	"weir/proxy/stream"
-	"weir/proxy/uplink"
+	"weir/proxy/config/source"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/sys/moment"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter/flow"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 )

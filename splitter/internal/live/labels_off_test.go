@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 )

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/format/media"
 )
 

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // MaxRenditions is the most renditions that a ladder can have.

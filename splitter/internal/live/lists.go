@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 // Lists returns the channel lists. The caller must not modify them.

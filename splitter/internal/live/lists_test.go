@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
-	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -9,7 +9,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
+	"weir/proxy/sys/hashlru"
 )
 
 const (

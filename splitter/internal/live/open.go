@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/verdict"
 )
 
 // OpenFor is Open on behalf of a viewer, which may be a peer edge. A feed that it starts counts toward v's

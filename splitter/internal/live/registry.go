@@ -24,10 +24,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/source"
-	"weir/proxy/stream"
-	"weir/proxy/uplink"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter/flow"
 	"weir/splitter/internal/ffmpeg"
 )

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 )
 
 // A ViewerSession is an admitted viewer of a protocol with a listener of its own, which watches one feed per

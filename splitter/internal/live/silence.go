@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 )
 
 // nginx-rtmp and SRS stay silent about a stream that has not started. Its feed keeps one session at each origin for as

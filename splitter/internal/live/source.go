@@ -7,7 +7,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // A Source is the input interface: one connection that delivers a stream as RTP. Its owner calls Run at most once, and

@@ -7,9 +7,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/stream"
-	"weir/proxy/udp"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/sys/udp"
 )
 
 // ReasonOf classifies the error of a pull. It returns "" for an error that says nothing against the source.

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/stream"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/format/tsrtp"

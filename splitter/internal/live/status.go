@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/sdp"
-	"weir/proxy/stream"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
 )
 
 // Status is the splitter's part of the status JSON.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/source"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
 )
 
 // A TimeshiftRule sets the window or the export directory of the streams at and below a path.

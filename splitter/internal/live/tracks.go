@@ -3,8 +3,8 @@ package live
 import (
 	"slices"
 
-	"weir/proxy/sdp"
-	"weir/proxy/stream"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mpegts"

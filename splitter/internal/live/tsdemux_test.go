@@ -15,8 +15,8 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts"
 	"github.com/bluenviron/mediacommon/v2/pkg/formats/mpegts/codecs"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 )
 
@@ -69,7 +69,7 @@ func replaceAACStreamType(stream []byte, streamType byte) {
 
 // If the PMT has changed within the GOP cache, the demuxer reports the current tracks.
 func TestDemuxUsesCurrentPMT(t *testing.T) {
-	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	replaceAACStreamType(clip[:len(clip)/188/2*188], 0x03)
 	f := newTSFeed(t, clip)
@@ -87,7 +87,7 @@ func TestDemuxUsesCurrentPMT(t *testing.T) {
 
 // A silent track shows in the status, and so does a late one that no longer restarts the outputs.
 func TestDemuxWarnsOfLateTrack(t *testing.T) {
-	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	const audioPID = 0x101
 	var silent []byte
@@ -147,7 +147,7 @@ func TestDemuxOfEndedFeedDoesNotBlock(t *testing.T) {
 // The demuxer keeps running while a viewer may be waiting for the first keyframe, or is about to join. Otherwise it
 // stops when idle.
 func TestDemuxIdleTimeout(t *testing.T) {
-	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	f := func(stream []byte, ago time.Duration, joins, want bool) {
 		t.Helper()

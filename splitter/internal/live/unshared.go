@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 )
 
 // A stream is hardly shared if minUnshared connections have lasted for unsharedDelay, and fetch over half of the bytes

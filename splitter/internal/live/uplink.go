@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 )
 
 // Uplink returns the feed's share of the link to the origins. It returns nil if f is nil or does not play.

@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/uplink"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
-	"weir/proxy/search"
-	"weir/proxy/verdict"
+	"weir/proxy/policy/search"
+	"weir/proxy/policy/verdict"
+	"weir/proxy/sys/hashlru"
 )
 
 // An origin's verdict admits viewers only for a while. The registry then asks again, on a connection of its own, so

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // A Cache is an LRU cache bounded in bytes, in which concurrent requests for a key share one load. The newest

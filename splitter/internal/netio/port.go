@@ -6,7 +6,7 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // A Port sends from the UDP socket of a protocol's own listener, in batches and without blocking.

@@ -5,8 +5,8 @@ import (
 	"net/netip"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/flow"
 )
 

@@ -14,9 +14,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"weir/proxy/inherit"
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/inherit"
+	"weir/proxy/sys/udp"
 )
 
 // ByeLeadTime is the delay between sending an RTCP BYE over UDP and closing the RTSP connection. Players stop reading

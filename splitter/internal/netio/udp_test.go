@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // Two empty probation packets precede the first RTP packet, with the sequence numbers before it. A player needs two in

@@ -7,7 +7,7 @@ import (
 	"net"
 	"syscall"
 
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 )
 
 // RawConn returns the handle for non-blocking writes to c, or nil if c is nil or closed.

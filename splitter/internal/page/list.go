@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 const (

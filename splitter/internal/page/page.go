@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/webui"
+	"weir/proxy/monitor/webui"
 	"weir/splitter/internal/format/media"
 )
 

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"

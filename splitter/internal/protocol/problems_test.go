@@ -252,7 +252,7 @@ func TestOutputsNameAudioWithoutConfig(t *testing.T) {
 
 // The demuxer of an MPEG-TS feed skips MPEG-2 video.
 func TestOutputsNameCodecInsideTS(t *testing.T) {
-	clip, err := os.ReadFile("../../../proxy/origintest/clip.ts")
+	clip, err := os.ReadFile("../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	clip = bytes.ReplaceAll(clip, []byte{0, 0, 0, 1, 9}, []byte{0, 0, 0, 1, 0}) // delimiters would reveal H.264
 	for p := range slices.Chunk(clip, 188) {

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/builtin"
-	"weir/proxy/httprule"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/fetch"

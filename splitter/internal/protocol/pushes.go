@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/protocol/rtmp"
 	"weir/splitter/internal/push"

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // A playbackURL describes one of the URLs that the API lists for a stream.

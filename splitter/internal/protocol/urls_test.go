@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"testing"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 func TestPlaybackURLs(t *testing.T) {

@@ -4,7 +4,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/flow"
 )
 

@@ -14,9 +14,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/search"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/moment"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"

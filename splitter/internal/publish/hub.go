@@ -37,9 +37,9 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"

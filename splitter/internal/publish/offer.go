@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 )
 

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"

@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/stream"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/monitor/stream"
 )
 
 // A Rule opens a path and everything below it for publishing.

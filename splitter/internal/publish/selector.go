@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
-	"weir/proxy/stream"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/stream"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"

@@ -12,8 +12,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )

@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/live"
 )
 

@@ -13,10 +13,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
-	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 )
 

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/live"
 )
 

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/moment"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live/livetest"

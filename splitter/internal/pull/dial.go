@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/login"
-	"weir/proxy/outcome"
-	"weir/proxy/rtspclient"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/login"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/live"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 	"weir/splitter/internal/live"
 )
 

@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/search"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/policy/search"
 	"weir/splitter/internal/live"
 )
 

@@ -12,9 +12,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
-	"weir/proxy/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // A fakeOrigin is a configurable RTSP server on pipes, for use under synctest. Set its fields before the first dial.

@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/builtin"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
+	"weir/proxy/traffic/builtin"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol"

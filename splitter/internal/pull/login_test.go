@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/login"
+	"weir/proxy/policy/login"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/live"
 )

@@ -3,7 +3,7 @@ package pull
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // paceInterval is the shortest time over which a source's timestamps are compared with the clock.

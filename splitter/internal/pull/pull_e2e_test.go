@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol/rtsp"

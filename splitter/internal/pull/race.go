@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 	"weir/splitter/internal/live"
 )
 

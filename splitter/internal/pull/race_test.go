@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/sdp"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
-	"weir/proxy/search"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 )
 

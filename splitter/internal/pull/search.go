@@ -8,8 +8,8 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/rtspclient"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/live"
 )
 

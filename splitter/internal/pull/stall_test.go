@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/moment"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )

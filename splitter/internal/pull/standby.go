@@ -8,9 +8,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/moment"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/internal/live"
 )
 

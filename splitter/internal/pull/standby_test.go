@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

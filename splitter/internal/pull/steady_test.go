@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 )

@@ -3,7 +3,7 @@ package pull
 import (
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/live"
 )
 

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

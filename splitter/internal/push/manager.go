@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/stream"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/monitor/stream"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/internal/live"
 )
 

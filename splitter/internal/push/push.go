@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 )

@@ -7,7 +7,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 func TestConnectedPushWithoutMediaIsWaiting(t *testing.T) {

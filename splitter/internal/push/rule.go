@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/stream"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/monitor/stream"
 )
 
 // A Rule is a push as the operator has defined it. With a wildcard, it stands for several streams.

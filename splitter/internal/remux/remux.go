@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/diagnose"

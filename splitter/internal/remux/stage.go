@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/diagnose"

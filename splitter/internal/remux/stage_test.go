@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"

@@ -17,7 +17,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 	"go.uber.org/zap"
 
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/loadcache"

@@ -7,7 +7,7 @@ import (
 
 	"github.com/datarhei/gosrt/packet"
 
-	"weir/proxy/poison"
+	"weir/proxy/sys/poison"
 )
 
 const (

@@ -15,7 +15,7 @@ import (
 	"golang.org/x/net/ipv6"
 
 	"weir/proxy"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // A Route is the pair of addresses of a datagram.

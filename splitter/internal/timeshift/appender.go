@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // slowWriteTimeout is how long a write may take before it is reported, since it may never return.

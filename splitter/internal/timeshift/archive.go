@@ -17,9 +17,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/host"
-	"weir/proxy/osfile"
+	"weir/proxy/monitor/event"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/loadcache"
 )
 

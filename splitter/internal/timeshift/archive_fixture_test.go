@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/event"
+	"weir/proxy/monitor/event"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
 )

@@ -17,9 +17,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/osfile"
+	"weir/proxy/monitor/event"
 	"weir/proxy/proxytest"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/format/manifest"
 )
 

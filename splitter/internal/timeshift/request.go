@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 // A Range is the time from Start to just before End. In a request, a zero End means that playback continues.

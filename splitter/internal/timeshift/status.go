@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/event"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/event"
 )
 
 // recoveryDelay is how long a recording must succeed before its next failure counts as another gap.

@@ -9,8 +9,8 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"

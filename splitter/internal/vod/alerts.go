@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 )
 
 // Alerts reports unavailable folders and buckets, and linear channels that skip assets.

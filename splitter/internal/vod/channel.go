@@ -20,9 +20,9 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/sdp"
-	"weir/proxy/textfile"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/live"
 )
 

@@ -3,7 +3,7 @@ package vod
 import (
 	"path/filepath"
 
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // relativeName returns the name of a file or directory within the folder, or false if it is outside.

@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/osfile"
-	"weir/proxy/pathrule"
-	"weir/proxy/search"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/policy/search"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/vod/asset"
 )

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"testing"
 
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/origintest"
 )
 
 // A testFolder is a library that serves a temporary directory.

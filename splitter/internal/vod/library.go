@@ -34,8 +34,8 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
-	"weir/proxy/egress"
-	"weir/proxy/hashlru"
+	"weir/proxy/sys/egress"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"

@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/osfile"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/page"
 )
 

@@ -13,11 +13,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/egress"
-	"weir/proxy/outcome"
-	"weir/proxy/s3"
-	"weir/proxy/search"
-	"weir/proxy/tcp"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/s3"
+	"weir/proxy/sys/egress"
+	"weir/proxy/sys/tcp"
 )
 
 // An originAccess says how a mount whose URL has a host reaches that HTTP origin.

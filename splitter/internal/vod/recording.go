@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/rtspcache"
 )

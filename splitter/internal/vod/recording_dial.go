@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/rtspclient"
-	"weir/proxy/search"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/policy/search"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod/rtspcache"
 )

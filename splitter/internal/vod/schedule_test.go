@@ -20,9 +20,9 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/splittertest"
 )

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	hls "weir/proxy/playlist"
-	"weir/proxy/search"
+	hls "weir/proxy/format/playlist"
+	"weir/proxy/policy/search"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/proxy/m3u"
+	"weir/proxy/config/m3u"
+	"weir/proxy/config/source"
 	"weir/proxy/optional"
-	"weir/proxy/roster"
-	"weir/proxy/source"
+	"weir/proxy/traffic/roster"
 )
 
 // channelListPath is the URL of the M3U list of all streams.

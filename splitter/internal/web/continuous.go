@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
 )

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/httprule"
 )
 
 // A nextHandlerWriter is the http.ResponseWriter for the next mode's attempt to serve a file at a stream's URL. A

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // Posters holds the names of image files, by the path at and below which live players show them.

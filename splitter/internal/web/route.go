@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/page"

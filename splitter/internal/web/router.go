@@ -15,7 +15,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/proxy/search"
+	"weir/proxy/policy/search"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 )

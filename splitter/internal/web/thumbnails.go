@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 )

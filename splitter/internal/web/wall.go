@@ -5,8 +5,8 @@ import (
 	"strconv"
 
 	"weir/proxy"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/stream"
 	"weir/splitter/internal/page"
 )
 

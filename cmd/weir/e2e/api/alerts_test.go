@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/api"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func TestAlertsAreGroupedByCause(t *testing.T) {

@@ -27,11 +27,11 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/event"
-	"weir/proxy/origintest"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/stream"
+	"weir/proxy/server/origintest"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

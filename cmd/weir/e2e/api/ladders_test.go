@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/api"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
 )
 
 // members returns the paths of the renditions of a stream.

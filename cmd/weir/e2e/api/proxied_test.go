@@ -11,8 +11,8 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
 )
 
 func TestProxiedStreamsAreListed(t *testing.T) {

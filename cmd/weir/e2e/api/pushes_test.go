@@ -11,11 +11,11 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/api"
-	"weir/proxy/event"
-	"weir/proxy/origintest"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/stream"
+	"weir/proxy/server/origintest"
 )
 
 func (c *client) waitForPush(id string, state stream.PushState) (p stream.Push) {

@@ -16,9 +16,9 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // bucket is an origin that forbids caching, and adds a header of its own.

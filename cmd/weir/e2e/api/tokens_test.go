@@ -18,9 +18,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/api"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 func signingKeys(t *testing.T) string {

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/api"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/origintest"
 )
 
 // clipFolder returns a folder with clip.ts.

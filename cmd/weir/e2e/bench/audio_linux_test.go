@@ -15,8 +15,8 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/rtcclient"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // childrenOf returns the IDs of the processes that a process has started.

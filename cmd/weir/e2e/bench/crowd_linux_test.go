@@ -23,8 +23,8 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/host"
 	"weir/proxy/proxytest"
+	"weir/proxy/sys/host"
 )
 
 const (

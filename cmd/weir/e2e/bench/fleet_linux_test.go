@@ -13,9 +13,9 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // These benchmarks give the figures of docs/design/benchmarks.md#clusters, and fail if one misses its bar.

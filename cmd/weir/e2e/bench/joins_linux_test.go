@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/wire"
 )
 
 // BenchmarkJoins starts 2,000 viewers of a stream of 2 Mbit/s at once, late in a GOP. It reports the longest pause of a

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // BenchmarkLadder compares the CPU time for packaging three sources as a ladder with that for three single streams.

@@ -22,8 +22,8 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/tools"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
 	"weir/splitter/splittertest"
 )
 

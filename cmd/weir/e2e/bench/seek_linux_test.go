@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 	"weir/splitter/splittertest"
 )
 

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // The benchmark source sends 4 Mbit/s of video and some audio. A GOP lasts 2 s, and its keyframe is five times the size

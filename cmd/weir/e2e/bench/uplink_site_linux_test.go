@@ -17,10 +17,10 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // The origins beyond the link, and the edge before it.

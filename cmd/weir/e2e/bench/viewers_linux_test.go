@@ -17,7 +17,7 @@ import (
 	"syscall"
 	"time"
 
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // readInterval is how often BenchmarkRelayTCP's viewers poll their sockets. They do not block in read, because on one

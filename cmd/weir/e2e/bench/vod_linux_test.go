@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
 )
 
 // BenchmarkVODOverRTSP measures the edge's CPU time per packet for 150 RTSP viewers of a 4 Mbit/s VOD asset, next to a

@@ -15,10 +15,10 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/rtcclient"
-	"weir/proxy/dtlssrtp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 	"weir/splitter/frames"
 )
 

@@ -16,9 +16,9 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // dash.js and Shaka play an RTSP camera with default settings, across an origin failover and a switch to another edge.

@@ -15,9 +15,9 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A dashboard is a tab that shows the dashboard, which the test operates by keyboard.

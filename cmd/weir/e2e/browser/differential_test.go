@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/proxy/proxytest"
 )
 

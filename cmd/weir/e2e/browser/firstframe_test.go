@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // encodeClip encodes a clip for origintest in dir, with the given resolution, bit rate and keyframe interval in frames.

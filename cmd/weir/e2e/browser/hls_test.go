@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // hls.js plays an RTSP camera as LL-HLS and as plain HLS, and both continue after an origin failover.

@@ -25,8 +25,8 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/origintest"
 )
 
 // switchDuration is two minutes in make test-abr.

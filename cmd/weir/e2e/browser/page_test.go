@@ -16,9 +16,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 var screenshotDir = flag.String("photos", "", "`directory` for screenshots of the edge's pages")

@@ -13,9 +13,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // activate waits for the element that selector names, focuses it, and presses Enter, or Space on a checkbox.

@@ -19,9 +19,9 @@ import (
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/rtcclient"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 )
 
 var measureWebRTC = flag.Bool("webrtc", false, "measure WebRTC in Chromium, which needs an idle machine")

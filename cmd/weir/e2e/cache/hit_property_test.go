@@ -24,9 +24,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 const (

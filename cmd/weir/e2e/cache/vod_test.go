@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // A meteredFile counts the bytes that are read from it, and can fail one read.

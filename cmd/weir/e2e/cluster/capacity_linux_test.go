@@ -14,10 +14,10 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // rush opens 12 viewers at once, spread over the edges, and returns how many play.

@@ -16,8 +16,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/cluster"
 )
 
 // A gossipPeer is a proxy.Peers backed by a real gossip node on loopback. It can leave and rejoin while its edge keeps

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/origintest"
 )
 
 // partition is 60s for the documented figures.

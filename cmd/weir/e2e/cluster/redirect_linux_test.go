@@ -19,9 +19,9 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // startRedirecting starts n edges with -cluster.redirect in front of an HTTP origin, which must get no query.

@@ -16,10 +16,10 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // mixedPaths is the number of streams and of files in the test. Ownership is hashed from the edges' names, and with

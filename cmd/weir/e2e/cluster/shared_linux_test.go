@@ -17,8 +17,8 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/edge"
-	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/cluster"
 )
 
 // A pod is an edge without any storage.

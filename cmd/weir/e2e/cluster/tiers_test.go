@@ -11,10 +11,10 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 func rtspURL(n *edge.Node) string { return "rtsp://" + n.Front.RTSPAddr().String() }

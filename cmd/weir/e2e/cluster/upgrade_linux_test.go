@@ -10,9 +10,9 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // The viewers of three generations of a process share one session, through failures after each upgrade.

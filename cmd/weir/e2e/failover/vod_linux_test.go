@@ -13,11 +13,11 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // A clipIndex maps the payload of a video packet to its position in the origins' clip. It is built by playing the clip

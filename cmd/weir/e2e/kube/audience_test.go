@@ -18,9 +18,9 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/load"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
 )
 
 // A balancer sends each request of the HLS players to the Service on a new connection, and so to any pod. It records

@@ -13,8 +13,8 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
 )
 
 // One ffmpeg publishes three renditions. The first is disconnected, and reconnects by itself.

@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // ffmpeg plays progressive MPEG-TS and MP3 through a 3 s outage of the camera and the radio station.

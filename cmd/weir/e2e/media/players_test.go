@@ -8,8 +8,8 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

@@ -19,10 +19,10 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
+	"weir/proxy/server/origintest"
 )
 
 const publishKeys = "k1 0123456789abcdef0123456789abcdef"

@@ -19,9 +19,9 @@ import (
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // rtmpFlags enables the listeners for RTMP, RTMPS and HTTP. ca is the file of the certificate.

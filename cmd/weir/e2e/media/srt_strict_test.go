@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/stream"
 )
 
 const (

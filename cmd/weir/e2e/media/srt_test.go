@@ -22,10 +22,10 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/stream"
+	"weir/proxy/server/origintest"
 )
 
 const srtPassphrase = "s3cret+phrase"

@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
 )
 
 // frameDuration is one frame at 25 fps in seconds, plus a tolerance for encoding error.

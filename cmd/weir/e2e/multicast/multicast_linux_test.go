@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/server/origintest"
 )
 
 // A multicastViewer is an RTSP client that receives the video track by multicast.

@@ -26,9 +26,9 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A securedEdge is an in-process edge with admission control, and an RTSP and an HTTP origin.

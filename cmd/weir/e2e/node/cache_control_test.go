@@ -22,9 +22,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A cdnClient sends requests on persistent connections, so that a repeated one can take the fast path.

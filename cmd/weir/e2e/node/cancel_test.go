@@ -27,9 +27,9 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // A routeKind says what a complete response of a route is.

@@ -14,10 +14,10 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/admin"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/admin"
+	"weir/proxy/server/origintest"
 )
 
 // isSuccessful sends a request after a PROXY header, and reports whether it gets 200 instead of 503.

@@ -19,9 +19,9 @@ import (
 
 	"weir/admission/credentials"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // openURL returns the response to a GET, whose body is closed when the test ends.

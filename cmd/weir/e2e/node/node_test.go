@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // An edge with only multicast groups or VOD assets is ready without an origin.

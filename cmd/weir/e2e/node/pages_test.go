@@ -15,9 +15,9 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // startSite starts an edge, and returns a function that gets a target from it as a browser does.

@@ -19,9 +19,9 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
 )
 
 // virtualHosts is an nginx-rtmp origin whose hooks keep the streams of each host name apart, as SRS does. An encoder

@@ -15,10 +15,10 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 var scrapes = flag.Int("scrapes", 10, "TestSurvivesScrapes: `number` of scrapes of /metrics; tier 3 does 1000")

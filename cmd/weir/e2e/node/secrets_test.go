@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // echoingCamera starts an RTSP server that refuses every stream with the request's URL in its status line.

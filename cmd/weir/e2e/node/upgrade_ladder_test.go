@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/proxy/proxytest"
 )
 

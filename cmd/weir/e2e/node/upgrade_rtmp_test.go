@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/harness"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // In an upgrade, an RTMP viewer stays with the old process, while the listener and a push move to the new one.

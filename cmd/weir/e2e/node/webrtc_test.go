@@ -33,12 +33,12 @@ import (
 	"weir/cmd/weir/internal/rtcclient"
 	"weir/cmd/weir/load"
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/origintest"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
-	"weir/proxy/rtp"
-	"weir/proxy/stream"
+	"weir/proxy/server/origintest"
 )
 
 // busyMachineFlags keep an edge from refusing or disconnecting peers when the machine is overloaded or pauses.

@@ -13,7 +13,7 @@ import (
 	"github.com/Eyevinn/mp4ff/mp4"
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/h264"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // An unwrapper extends a timestamp that wraps.

@@ -23,8 +23,8 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/moment"
 	"weir/proxy/proxytest"
+	"weir/proxy/sys/moment"
 )
 
 const (

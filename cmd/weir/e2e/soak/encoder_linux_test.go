@@ -20,7 +20,7 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 type sourceKind string

@@ -13,7 +13,7 @@ import (
 	pionrtp "github.com/pion/rtp"
 	"github.com/pion/rtp/codecs"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // firstPTS returns usual, or the time that is -wrap before the end of a timestamp with the given bits and clock rate.

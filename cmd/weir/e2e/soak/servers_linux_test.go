@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/harness"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // serverURLs are those of the servers to which edges connect.

@@ -20,8 +20,8 @@ import (
 	"weir/cmd/weir/internal/harness"
 	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 )
 
 type viewerKind string

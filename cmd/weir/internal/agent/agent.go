@@ -18,8 +18,8 @@ import (
 	"weir/cmd/weir/internal/service"
 	"weir/passthrough/agent"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/cluster"
+	"weir/proxy/server/admin"
+	"weir/proxy/server/cluster"
 )
 
 const (

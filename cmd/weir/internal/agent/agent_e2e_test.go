@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/passthrough/report"
-	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/cluster"
 )
 
 // newEdgePeer returns a gossip node in the role of an edge.

@@ -10,9 +10,9 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"weir/proxy/alert"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
 )
 
 // An Alert is something that is wrong now.

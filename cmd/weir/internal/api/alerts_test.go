@@ -6,7 +6,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 )
 
 func TestAlertsAreMergedByCauseAndNotByText(t *testing.T) {

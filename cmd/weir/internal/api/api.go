@@ -28,12 +28,12 @@ import (
 	"weir/cmd/weir/internal/channellist"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/cluster"
-	"weir/proxy/outcome"
-	"weir/proxy/problem"
-	"weir/proxy/roster"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/server/admin"
+	"weir/proxy/server/cluster"
+	"weir/proxy/traffic/roster"
 	"weir/splitter"
 )
 

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/admission/addresses"
-	"weir/proxy/problem"
+	"weir/proxy/format/problem"
 )
 
 // A BanStore changes the bans of a whole cluster. Errors that the client can correct are *problem.Details.

@@ -7,7 +7,7 @@ import (
 
 	"weir/cache"
 	"weir/cache/purge"
-	"weir/proxy/problem"
+	"weir/proxy/format/problem"
 )
 
 // CacheStats holds the figures of the HTTP cache since the node started.

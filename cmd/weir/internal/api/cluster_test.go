@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 func TestListedPullsAreBounded(t *testing.T) {

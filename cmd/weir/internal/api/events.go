@@ -10,7 +10,7 @@ import (
 	"strconv"
 	"time"
 
-	"weir/proxy/event"
+	"weir/proxy/monitor/event"
 )
 
 // heartbeatInterval is how often an idle event stream gets a comment, so that proxies keep it open and a dead client

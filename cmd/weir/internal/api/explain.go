@@ -14,9 +14,9 @@ import (
 	"weir/cache/keys"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/pathtoken"
-	"weir/proxy/search"
+	"weir/proxy/format/pathtoken"
+	"weir/proxy/policy/search"
+	"weir/proxy/traffic/httprule"
 )
 
 // An Explanation says what this edge would do with a request.

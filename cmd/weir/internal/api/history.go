@@ -10,7 +10,7 @@ import (
 
 	"weir/cache"
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // The history covers one hour.

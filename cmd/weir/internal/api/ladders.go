@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 var (

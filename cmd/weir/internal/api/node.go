@@ -5,10 +5,10 @@ import (
 	"net/http"
 	"slices"
 
-	"weir/proxy/admin"
-	"weir/proxy/alert"
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/server/admin"
 )
 
 // A NodeSummary is the summary of this edge.

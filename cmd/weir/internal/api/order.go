@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // statsOrders are the values of the parameter sort that need a stream's statistics. Each returns a key that compares

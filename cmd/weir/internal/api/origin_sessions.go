@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/cluster"
+	"weir/proxy/server/cluster"
 )
 
 // controlSessionsPath is where other edges request the OriginSessions of this edge.

@@ -4,7 +4,7 @@ import (
 	"net/http"
 	"time"
 
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // An Origin is one address of an origin server.

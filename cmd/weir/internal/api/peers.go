@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/server/cluster"
 )
 
 // controlLoadPath is where other edges request this edge's load and pulls.

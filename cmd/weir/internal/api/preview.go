@@ -9,8 +9,8 @@ import (
 	"regexp"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/problem"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/format/problem"
 )
 
 // servePreview plays a stream to an operator, who may neither reach the viewers' listeners nor have credentials for

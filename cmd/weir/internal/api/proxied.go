@@ -14,9 +14,9 @@ import (
 	"weir/passthrough"
 	"weir/passthrough/health"
 	"weir/proxy"
-	"weir/proxy/manifest"
-	"weir/proxy/playlist"
-	"weir/proxy/stream"
+	"weir/proxy/format/playlist"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/manifest"
 )
 
 // StateVOD is the state of a cached or relayed stream that is not live.

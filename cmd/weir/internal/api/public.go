@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter"
 )
 

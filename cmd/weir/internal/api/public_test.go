@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter"
 )
 

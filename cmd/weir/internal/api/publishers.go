@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"slices"
 
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 func (s *Server) listPublishers(r *http.Request) (ListPage[stream.Publisher], error) {

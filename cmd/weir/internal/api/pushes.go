@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/alert"
-	"weir/proxy/pathrule"
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
 )
 
 // A PushStore changes the pushes of a node. Errors that the client can correct are *problem.Details.

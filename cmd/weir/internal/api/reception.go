@@ -7,8 +7,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
 )
 
 // receptions returns how the media of each live stream arrives.

@@ -10,8 +10,8 @@ import (
 
 	"weir/admission/addresses"
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/problem"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/outcome"
 )
 
 // requestBatchInterval spares a busy edge a write for each record.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"net/http"
 
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 )
 
 // A RuleConfig is the value of -rule that is in effect.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 // maxTargetLength limits a source's URL with its options, in bytes.

@@ -12,9 +12,9 @@ import (
 
 	"weir/cmd/weir/internal/channellist"
 	"weir/proxy"
-	"weir/proxy/problem"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 // A SourceStore changes the sources of a node. A target is a URL with options, as in -source. Errors that the client

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"slices"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 func (s *Server) listSRTConnections(r *http.Request) (ListPage[stream.SRTConnection], error) {

@@ -9,9 +9,9 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/problem"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 // A StreamKind says where a stream comes from.

@@ -3,8 +3,8 @@ package api
 import (
 	"net/http"
 
-	"weir/proxy/alert"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/monitor/stream"
 )
 
 func (s *Server) timeshift(*http.Request) (stream.TimeshiftDisk, error) {

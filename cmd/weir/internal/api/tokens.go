@@ -9,9 +9,9 @@ import (
 
 	"weir/admission"
 	"weir/proxy"
-	"weir/proxy/pathtoken"
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/pathtoken"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 // maxTokenTTL is the longest validity of a token that the API signs.

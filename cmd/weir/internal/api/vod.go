@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"strings"
 
-	"weir/proxy/problem"
-	"weir/proxy/stream"
+	"weir/proxy/format/problem"
+	"weir/proxy/monitor/stream"
 )
 
 // A VODMount is one value of -vod.

@@ -17,9 +17,9 @@ import (
 
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/m3u"
-	"weir/proxy/source"
-	"weir/proxy/udp"
+	"weir/proxy/config/m3u"
+	"weir/proxy/config/source"
+	"weir/proxy/sys/udp"
 )
 
 // A listSnapshot is one version of a list. It is immutable once built.

@@ -16,8 +16,8 @@ import (
 	"testing"
 
 	"weir/passthrough/origin"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 const (

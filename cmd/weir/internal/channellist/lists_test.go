@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 func TestFileIsReloadedWhenItChanges(t *testing.T) {

@@ -19,8 +19,8 @@ import (
 	"syscall"
 	"time"
 
-	"weir/proxy/m3u"
-	"weir/proxy/source"
+	"weir/proxy/config/m3u"
+	"weir/proxy/config/source"
 )
 
 const (

@@ -16,8 +16,8 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/sys/host"
 )
 
 // Options holds the values of -m3u, each PATH=URL#option,option. They are stored unparsed, because package flag would

@@ -11,7 +11,7 @@ import (
 
 	"github.com/peterbourgon/ff/v3/ffyaml"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // CommaListFlags are the flags whose single value is a comma-separated list, so a YAML list must be joined for them.

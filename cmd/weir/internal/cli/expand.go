@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/pathrule"
-	"weir/proxy/textfile"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/sys/textfile"
 )
 
 // expandKey is the top-level key that turns on references in plain values. They are off by default, because a file may

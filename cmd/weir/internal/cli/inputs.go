@@ -3,7 +3,7 @@ package cli
 import (
 	"crypto/sha256"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // InputFiles maps the files that a configuration was read from to hashes of their contents. Contents show a change

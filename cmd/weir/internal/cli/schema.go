@@ -12,8 +12,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"weir/proxy/pathrule"
-	"weir/proxy/source"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
 )
 
 // A YAMLFlagSchema describes the structured YAML form of a repeatable flag whose values are PATH=URL#option,option. The

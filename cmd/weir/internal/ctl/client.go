@@ -20,8 +20,8 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/problem"
+	"weir/proxy/format/problem"
+	"weir/proxy/server/admin"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"net/http"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 // DrainOrigin makes the running agent take its origin out of rotation, or put it back if drain is false.

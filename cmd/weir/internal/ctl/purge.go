@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 const (

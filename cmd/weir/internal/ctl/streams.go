@@ -15,7 +15,7 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // A streamList is the output of weir streams -json.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 func TestStreamRow(t *testing.T) {

@@ -16,7 +16,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 )
 
 // reconnectInterval is how often weir tail tries to reach an edge that is restarting or being upgraded.

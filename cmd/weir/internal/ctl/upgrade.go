@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 // upgradeTimeout limits the upgrade request to the admin API. It is longer than the time that the edge waits for its

@@ -8,7 +8,7 @@ import (
 	"embed"
 	"net/http"
 
-	"weir/proxy/webui"
+	"weir/proxy/monitor/webui"
 )
 
 //go:embed static

@@ -27,8 +27,8 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy"
-	"weir/proxy/origintest"
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 const (

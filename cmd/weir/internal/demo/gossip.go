@@ -21,7 +21,7 @@ import (
 	"weir/cmd/weir/internal/edge"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/origintest"
+	"weir/proxy/server/origintest"
 )
 
 const (

@@ -19,8 +19,8 @@ import (
 
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy"
-	"weir/proxy/origintest"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
+	"weir/proxy/server/origintest"
 )
 
 // media is made by media/generate.sh.

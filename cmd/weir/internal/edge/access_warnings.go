@@ -9,9 +9,9 @@ import (
 	"strings"
 
 	"weir/admission/credentials"
-	"weir/proxy/httprule"
-	"weir/proxy/osfile"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/sys/osfile"
+	"weir/proxy/traffic/httprule"
 )
 
 // credentialWarnings describes the rules whose option credential does not reach an origin.

@@ -12,9 +12,9 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/cluster"
-	"weir/proxy/roster"
+	"weir/proxy/server/admin"
+	"weir/proxy/server/cluster"
+	"weir/proxy/traffic/roster"
 )
 
 // addCluster adds gossip to the node if a cluster is configured.

@@ -4,7 +4,7 @@ import (
 	"flag"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
 )
 
 // structuredFlags returns the YAML schemas of the flags that have a structured form. The keys of a source are those of

@@ -12,9 +12,9 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 	"weir/splitter/multicast"
 )
 

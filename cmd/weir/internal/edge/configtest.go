@@ -16,8 +16,8 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/builtin"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/traffic/builtin"
 	"weir/splitter"
 )
 

@@ -13,8 +13,8 @@ import (
 	"weir/passthrough/origin"
 	"weir/passthrough/report"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/cluster"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/server/cluster"
 )
 
 // originDiscovery passes the origins that agents announce by gossip to the balancer. It has its own goroutine, because

@@ -15,9 +15,9 @@ import (
 	"weir/passthrough/origin"
 	"weir/passthrough/report"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/cluster"
+	"weir/proxy/monitor/alert"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/cluster"
 )
 
 func TestDiscoveredOrigins(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/service"
-	"weir/proxy/inherit"
+	"weir/proxy/sys/inherit"
 )
 
 // Serve runs an edge. It is the default command.

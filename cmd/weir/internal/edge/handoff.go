@@ -18,7 +18,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
 )
 
 // During an upgrade, the new process pulls live streams from the old one over RTSP on loopback, so that no camera gets

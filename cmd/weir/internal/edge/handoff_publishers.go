@@ -17,7 +17,7 @@ import (
 	"weir/passthrough/origin"
 	"weir/passthrough/report"
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter"
 )
 

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
+	"weir/proxy/server/cluster"
 )
 
 // An upgraded process has left the cluster, and its configuration no longer changes. It therefore gets all that it

@@ -12,8 +12,8 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/passthrough"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/builtin"
+	"weir/proxy/server/admin"
+	"weir/proxy/traffic/builtin"
 	"weir/splitter"
 )
 

@@ -12,7 +12,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/state"
-	"weir/proxy/problem"
+	"weir/proxy/format/problem"
 )
 
 // drainKeyPrefix and the name of an origin are the key of its drain in the cluster's shared state.

@@ -13,7 +13,7 @@ import (
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/state"
 	"weir/proxy"
-	"weir/proxy/renumber"
+	"weir/proxy/policy/renumber"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 )
 
 // applyPushes puts the stored pushes into effect. The path of an entry is "/" and the push's ID, and its value is a

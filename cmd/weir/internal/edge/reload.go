@@ -25,8 +25,8 @@ import (
 	"weir/cmd/weir/internal/state"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/cluster"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/server/cluster"
 	"weir/splitter"
 )
 

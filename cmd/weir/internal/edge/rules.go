@@ -6,7 +6,7 @@ import (
 
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/httprule"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter"
 )
 

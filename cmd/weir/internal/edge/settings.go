@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/roster"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
+	"weir/proxy/traffic/roster"
 )
 
 // sharedSettings holds the settings that must be the same at all edges of a cluster, by flag.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/proxy/roster"
+	"weir/proxy/traffic/roster"
 )
 
 func TestSharedSettings(t *testing.T) {

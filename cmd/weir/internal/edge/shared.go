@@ -3,7 +3,7 @@ package edge
 import (
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/state"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 // addSharedState adds the sources, pushes, ladders and bans that all edges of a cluster share. It needs keys, with

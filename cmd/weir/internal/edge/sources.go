@@ -12,7 +12,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 // mergeInto returns o with the stored sources added. A source in the configuration wins over a stored one with the same

@@ -17,8 +17,8 @@ import (
 	"weir/passthrough/health"
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/problem"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
+	"weir/proxy/format/problem"
 	"weir/splitter"
 )
 

@@ -17,7 +17,7 @@ import (
 
 	"weir/cmd/weir/internal/state"
 	"weir/proxy/proxytest"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 func TestStartRemovesTempSourceFiles(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/replicated"
 	"weir/cmd/weir/internal/state"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 )
 
 // A storedKind is one kind of entry that the admin API changes. An edge has entries of its own in one file, and gets

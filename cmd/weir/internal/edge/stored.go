@@ -13,7 +13,7 @@ import (
 
 	"weir/cmd/weir/internal/replicated"
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 )
 
 func (r *configReloader) tables() []*entryTable {

@@ -10,9 +10,9 @@ import (
 
 	"weir/cmd/weir/internal/state"
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/source"
-	"weir/proxy/textfile"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
+	"weir/proxy/sys/textfile"
 )
 
 // An entryTable holds the sources, the pushes or the ladders of the admin API. configReloader.mu guards it.

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/replicated"
+	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/proxy/source"
 )
 
 func callAPI(n *Node, method, path, body string) *httptest.ResponseRecorder {

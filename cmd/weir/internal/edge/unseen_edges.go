@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/cluster"
+	"weir/proxy/server/cluster"
 )
 
 // unseenEdgeTTL is as long as gossip remembers an edge that has disappeared.

@@ -8,7 +8,7 @@ import (
 
 	"weir/passthrough/origin"
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 )
 
 // unusedOriginAlerts returns the source of the alerts about origins whose protocol no mode speaks. They pass their

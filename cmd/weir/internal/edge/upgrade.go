@@ -19,9 +19,9 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/service"
 	"weir/proxy"
-	"weir/proxy/admin"
-	"weir/proxy/cluster"
-	"weir/proxy/inherit"
+	"weir/proxy/server/admin"
+	"weir/proxy/server/cluster"
+	"weir/proxy/sys/inherit"
 )
 
 // A binaryUpgrader holds the state for replacing this process with a new one. This process keeps running normally until

@@ -16,10 +16,10 @@ import (
 	"weir/cmd/weir/internal/replicated"
 	"weir/passthrough/report"
 	"weir/proxy"
-	"weir/proxy/cluster"
-	"weir/proxy/manifest"
-	"weir/proxy/renumber"
-	"weir/proxy/roster"
+	"weir/proxy/policy/renumber"
+	"weir/proxy/server/cluster"
+	"weir/proxy/traffic/manifest"
+	"weir/proxy/traffic/roster"
 )
 
 // An upgradeHandoffState is what the old process passes to the new one. Its JSON form is shared with other releases.

@@ -8,8 +8,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/httprule"
-	"weir/proxy/pathrule"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/traffic/httprule"
 )
 
 // Remedies for a * in a path that takes no wildcard.

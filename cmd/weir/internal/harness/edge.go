@@ -13,9 +13,9 @@ import (
 	"weir/cache"
 	"weir/cmd/weir/internal/edge"
 	"weir/proxy"
-	"weir/proxy/origintest"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 	"weir/splitter"
 )
 

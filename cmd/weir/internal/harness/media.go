@@ -27,7 +27,7 @@ func RunFFmpeg(t testing.TB, dir string, args ...string) {
 }
 
 // ClipPath returns the path of 8 s of H.264 and AAC that loop seamlessly, with a keyframe every second.
-func ClipPath() string { return RepoPath("proxy/origintest/clip.ts") }
+func ClipPath() string { return RepoPath("proxy/server/origintest/clip.ts") }
 
 // backdate makes the files in dir a day old. An edge rechecks a file that has just been written, because it may grow.
 func backdate(t testing.TB, dir string) {

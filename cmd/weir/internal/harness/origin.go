@@ -17,7 +17,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/origintest"
+	"weir/proxy/server/origintest"
 )
 
 // OriginMain is the main function of the "origin" command, an origin in a process that tests can kill.

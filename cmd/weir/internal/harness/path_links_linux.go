@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"weir/admission"
-	"weir/proxy/origintest"
-	"weir/proxy/pathtoken"
+	"weir/proxy/format/pathtoken"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/server/origintest"
 )
 
 // StartPathLinks serves a live stream in each way that an edge can. By way, it returns the URL of the stream's folder,

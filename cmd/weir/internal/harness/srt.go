@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // A NumberedTS is a transport stream with two programs, whose null packets contain their position.

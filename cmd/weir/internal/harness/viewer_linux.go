@@ -13,10 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/origintest"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/server/origintest"
 )
 
 // A Viewer is an RTSP client on a Host that measures gaps and timestamp errors.

@@ -24,7 +24,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
+	"weir/proxy/server/cluster"
 )
 
 const (

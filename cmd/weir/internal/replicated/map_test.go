@@ -20,8 +20,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/cluster"
 	"weir/proxy/proxytest"
+	"weir/proxy/server/cluster"
 )
 
 // A network is a simulated cluster whose control requests can be cut.

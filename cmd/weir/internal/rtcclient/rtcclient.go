@@ -21,8 +21,8 @@ import (
 	"github.com/pion/stun/v4"
 
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/sys/udp"
 )
 
 // Options configure a Client.

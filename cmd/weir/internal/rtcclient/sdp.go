@@ -5,7 +5,7 @@ import (
 	"net"
 	"strings"
 
-	"weir/proxy/dtlssrtp"
+	"weir/proxy/format/dtlssrtp"
 )
 
 // The payload types of H.264 and Opus, which a publisher sends.

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 )
 
 // By default, Go lets the heap grow to twice its live size between collections, because it assumes that their cost is

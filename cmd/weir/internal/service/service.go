@@ -16,7 +16,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 // A Group holds the running components (parts) of an edge or agent process, and stops them in order.

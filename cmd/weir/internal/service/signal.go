@@ -8,7 +8,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/cluster"
+	"weir/proxy/server/cluster"
 )
 
 // OnSignal calls f for each of the signals that arrives, until ctx is done. Without signals it returns at once.

@@ -11,8 +11,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/inherit"
-	"weir/proxy/osfile"
+	"weir/proxy/sys/inherit"
+	"weir/proxy/sys/osfile"
 )
 
 // sourcesName is the name of the file Sources in a default directory.

@@ -12,8 +12,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/osfile"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/osfile"
+	"weir/proxy/sys/textfile"
 )
 
 // TextHeader is the first line of the TextFiles. It also marks the temporary files that older releases left behind.

@@ -21,10 +21,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/alert"
-	"weir/proxy/inherit"
-	"weir/proxy/osfile"
-	"weir/proxy/textfile"
+	"weir/proxy/monitor/alert"
+	"weir/proxy/sys/inherit"
+	"weir/proxy/sys/osfile"
+	"weir/proxy/sys/textfile"
 )
 
 // A File is one file of a Store. Its value follows the store's path in the file's name.

@@ -9,7 +9,7 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/edge"
-	"weir/proxy/admin"
+	"weir/proxy/server/admin"
 )
 
 // CheckCommand runs weir check, the health check for containers and keepalived. Every failure exits with 1, because

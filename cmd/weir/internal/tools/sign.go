@@ -15,9 +15,9 @@ import (
 	"weir/admission"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy"
-	"weir/proxy/httprule"
-	"weir/proxy/pathtoken"
-	"weir/proxy/textfile"
+	"weir/proxy/format/pathtoken"
+	"weir/proxy/sys/textfile"
+	"weir/proxy/traffic/httprule"
 )
 
 // defaultValidity is the default lifetime of a token. It is longer than a movie watched with pauses, because a player

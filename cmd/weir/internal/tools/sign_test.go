@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/pathtoken"
+	"weir/proxy/format/pathtoken"
 	"weir/proxy/proxytest"
 )
 

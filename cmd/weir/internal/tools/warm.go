@@ -19,7 +19,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/load"
 	"weir/proxy"
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 const (

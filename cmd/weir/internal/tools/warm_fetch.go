@@ -18,7 +18,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/load"
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A warmJob is one URL to request.

@@ -19,7 +19,7 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/proxy/proxytest"
 )
 

@@ -25,7 +25,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
+	"weir/proxy/monitor/event"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/proxy/event"
+	"weir/proxy/monitor/event"
 	"weir/proxy/proxytest"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math/bits"
 	"sync"
 
-	"weir/proxy/poison"
+	"weir/proxy/sys/poison"
 )
 
 // A Buffer is reusable memory for an item. Without reuse, items are most of the garbage of many streams.

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"
@@ -38,7 +38,7 @@ func muxClip(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
 
 func sampleClip(t testing.TB) (head, segment []byte) {
 	t.Helper()
-	file, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
+	file, err := os.ReadFile("../../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))

@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/mp4"
 )

@@ -15,7 +15,7 @@ import (
 	"slices"
 	"sync"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/media"
 )
 

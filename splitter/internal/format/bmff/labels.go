@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 )

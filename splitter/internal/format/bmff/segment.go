@@ -6,7 +6,7 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 )
 

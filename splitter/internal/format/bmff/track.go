@@ -11,7 +11,7 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 )
 

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // ccDataPrefix starts the SEI payload with closed captions (ATSC A/72 part 1 §6.4.2). The marker bits of cc_data rule

@@ -3,7 +3,7 @@ package codec
 import (
 	"testing"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // captionSample returns an MP4 sample with cc_data after the given NAL unit header.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // H264Fmtp returns the SDP format parameters for H.264 (RFC 6184 §8.1). profileLevel is the three bytes after the NAL

@@ -10,7 +10,7 @@ import (
 	"encoding/binary"
 	"iter"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // NALType returns the type of an H.264 or H.265 NAL unit, given its first byte.

@@ -3,7 +3,7 @@ package codec
 import (
 	"encoding/binary"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // AppendFUHeader appends the RTP payload header for a fragment of a NAL unit (RFC 6184 §5.8, RFC 7798 §4.4.3). The

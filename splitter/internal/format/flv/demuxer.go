@@ -9,8 +9,8 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/timeline"

@@ -12,8 +12,8 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // Parts of tag bodies.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 )

@@ -11,7 +11,7 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/codec"

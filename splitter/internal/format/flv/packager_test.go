@@ -10,9 +10,9 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

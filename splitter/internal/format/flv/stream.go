@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // A TagReader reads the tags of a connection.

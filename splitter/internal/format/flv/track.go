@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"

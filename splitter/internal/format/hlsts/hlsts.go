@@ -21,7 +21,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"

@@ -9,7 +9,7 @@ import (
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // An audioFormat is what a decoder needs before the first frame. MPEG audio needs nothing, and may change its sample

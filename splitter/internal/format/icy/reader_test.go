@@ -15,8 +15,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 )
 
 // mp3 returns a 128 kbit/s MP3 frame that carries the number n.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // stationAttribute is the SDP attribute that holds a station's response headers as a URL query. In the SDP they also

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 )
 
 // A station's headers survive the SDP that goes to another edge, except those of the connection and oversized ones.

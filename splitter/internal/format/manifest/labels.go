@@ -7,7 +7,7 @@ import (
 	"strings"
 	"unicode"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/media"
 )
 

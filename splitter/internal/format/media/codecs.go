@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 )
 

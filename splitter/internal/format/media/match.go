@@ -3,7 +3,7 @@ package media
 import (
 	"slices"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // Match pairs the tracks of a new source with those that a stream has. For each section of next, it returns the index

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/media"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 	"weir/splitter/internal/format/codec"
 )
 

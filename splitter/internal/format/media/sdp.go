@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 )
 
 // Declared rates above these are mistakes, such as a time base given as the frame rate.

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"testing"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/mp4"
 	"weir/splitter/mpegts"

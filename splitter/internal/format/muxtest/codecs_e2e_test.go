@@ -14,9 +14,9 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/av1"
 	pion "github.com/pion/rtp"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 )
 
 func runFFmpeg(t *testing.T, input []byte, args string) []byte {

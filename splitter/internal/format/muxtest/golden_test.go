@@ -23,7 +23,7 @@ var update = flag.Bool("update", false, "rewrite the golden files")
 // Output bytes are a contract: edges of different releases serve the same stream, and the DASH period ID is a
 // checksum of the init segment. The golden files hold playlists and manifests as text, and digests of all media.
 func TestGolden(t *testing.T) {
-	ts, err := os.ReadFile("../../../../proxy/origintest/clip.ts")
+	ts, err := os.ReadFile("../../../../proxy/server/origintest/clip.ts")
 	proxytest.Must(t, err)
 	clips := map[string]cliptest.Clip{"demuxed": demux(ts), "passthrough": *cliptest.TransportStream(t, ts)}
 	for _, s := range streams {

@@ -7,9 +7,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/frames"
 	"weir/splitter/hls"

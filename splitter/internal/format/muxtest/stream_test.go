@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/hls"
 	"weir/splitter/mp4"

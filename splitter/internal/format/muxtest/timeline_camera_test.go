@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 )
 

@@ -13,8 +13,8 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpmjpeg"
 	pion "github.com/pion/rtp"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // maxFrameBytes bounds the packets of one frame. RFC 2435 allows 2040 × 2040 pixels, which take 3 MB at high quality.

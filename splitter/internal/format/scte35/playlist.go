@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // MarkerTolerance is how far a date may be from a segment's start, and still mean it. Dates and durations are rounded.

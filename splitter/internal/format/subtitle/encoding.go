@@ -17,7 +17,7 @@ import (
 	"golang.org/x/text/encoding/traditionalchinese"
 	"golang.org/x/text/language"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 )
 
 // An alphabet is a model of some languages in the code pages in which editors save them.

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/textfile"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/format/media"
 )
 

@@ -3,7 +3,7 @@ package timeline
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 const (

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // These constants set how fast an A/V sync error is corrected. An error within the measurement noise is corrected at

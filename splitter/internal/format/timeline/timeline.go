@@ -14,7 +14,7 @@ package timeline
 import (
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // maxDrift is the largest clock drift of a source that is compensated, as a fraction of elapsed time.

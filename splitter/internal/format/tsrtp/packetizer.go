@@ -10,8 +10,8 @@ import (
 	"encoding/binary"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/mpegts"
 )
 

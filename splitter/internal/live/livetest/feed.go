@@ -11,9 +11,9 @@ import (
 	"weak"
 
 	"weir/proxy"
-	"weir/proxy/builtin"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
+	"weir/proxy/traffic/builtin"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
@@ -132,11 +132,11 @@ func (PanickingSink) Packet(int, []byte, time.Time) { panic("injected") }
 func Clip(t testing.TB) []byte {
 	t.Helper()
 	for dir := ".."; len(dir) < 30; dir += "/.." {
-		if clip, err := os.ReadFile(dir + "/proxy/origintest/clip.ts"); err == nil {
+		if clip, err := os.ReadFile(dir + "/proxy/server/origintest/clip.ts"); err == nil {
 			return clip
 		}
 	}
-	t.Fatal("proxy/origintest/clip.ts not found")
+	t.Fatal("proxy/server/origintest/clip.ts not found")
 	return nil
 }
 

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/proxy/stream"
 	"weir/splitter/hls"
 	"weir/splitter/internal/web"
 )

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"weir/proxy/manifest"
+	"weir/proxy/traffic/manifest"
 	"weir/splitter/hls"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
-	"weir/proxy/moment"
+	"weir/proxy/sys/hashlru"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/ladder"

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

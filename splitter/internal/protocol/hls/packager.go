@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/moment"
+	"weir/proxy/sys/moment"
 	"weir/splitter/dash"
 	"weir/splitter/flow"
 	"weir/splitter/frames"

@@ -17,9 +17,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/moment"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/moment"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"

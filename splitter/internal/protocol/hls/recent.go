@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/host"
+	"weir/proxy/sys/host"
 	"weir/splitter/hls"
 )
 

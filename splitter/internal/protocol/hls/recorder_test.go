@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
 	"weir/proxy/proxytest"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

@@ -19,8 +19,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/dash"
 	"weir/splitter/hls"
 	"weir/splitter/internal/diagnose"

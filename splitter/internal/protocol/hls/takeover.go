@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/moment"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"

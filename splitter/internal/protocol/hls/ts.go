@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/hlsts"
 	"weir/splitter/internal/live"

@@ -9,8 +9,8 @@ import (
 	"net/http"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/icy"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

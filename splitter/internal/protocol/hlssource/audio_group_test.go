@@ -11,10 +11,10 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/tsrtp"

@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/mpegts"

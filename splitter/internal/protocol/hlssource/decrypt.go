@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/live"
 )
 

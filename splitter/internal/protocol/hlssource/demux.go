@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"

@@ -11,7 +11,7 @@ import (
 	"net/url"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 )
 
 // A download is the request for a file of a playlist, or for a byte range of one.

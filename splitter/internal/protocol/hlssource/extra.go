@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/moment"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/moment"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/internal/format/tsrtp"

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/loadcache"

@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

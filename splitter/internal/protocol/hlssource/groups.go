@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 )

@@ -3,7 +3,7 @@ package hlssource
 import (
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/scte35"
 )
 

@@ -17,9 +17,9 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/rtp"
-	"weir/proxy/textfile"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/rtp"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"

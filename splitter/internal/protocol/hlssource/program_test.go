@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/media"

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/moment"
+	"weir/proxy/sys/moment"
 )
 
 // minProgress is how many bytes must arrive within a timeout. Fewer are as good as silence.

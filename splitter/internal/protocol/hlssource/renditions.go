@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 )

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"

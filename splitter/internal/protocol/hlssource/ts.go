@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/sdp"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"

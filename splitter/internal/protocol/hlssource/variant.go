@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
 )

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
 )
 

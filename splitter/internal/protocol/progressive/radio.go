@@ -9,7 +9,7 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/icy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/remux"

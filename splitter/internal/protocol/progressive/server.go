@@ -11,9 +11,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/cachecontrol"
-	"weir/proxy/httprule"
-	"weir/proxy/udp"
+	"weir/proxy/format/cachecontrol"
+	"weir/proxy/sys/udp"
+	"weir/proxy/traffic/httprule"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/hlsts"

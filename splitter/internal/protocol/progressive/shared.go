@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/hashlru"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
+	"weir/proxy/sys/hashlru"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/live"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/live"
 )

@@ -7,8 +7,8 @@ import (
 	"mime"
 
 	"weir/proxy"
-	"weir/proxy/playlist"
-	"weir/proxy/sdp"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/icy"
 	"weir/splitter/internal/live"

@@ -21,7 +21,7 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 	"weir/splitter/internal/format/flv"
 )
 

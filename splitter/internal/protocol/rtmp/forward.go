@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/moment"
+	"weir/proxy/sys/moment"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/poison"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/poison"
+	"weir/proxy/sys/tcp"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 )

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/tcp"
+	"weir/proxy/sys/tcp"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 )

@@ -14,8 +14,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/textfile"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/sys/textfile"
 	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/media"

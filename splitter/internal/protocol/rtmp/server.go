@@ -12,7 +12,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
+	"weir/proxy/monitor/outcome"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
 )

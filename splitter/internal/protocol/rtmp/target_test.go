@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/search"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 )
 

@@ -10,7 +10,7 @@ import (
 	"weak"
 
 	"weir/proxy"
-	"weir/proxy/poison"
+	"weir/proxy/sys/poison"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"

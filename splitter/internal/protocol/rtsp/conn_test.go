@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 )
 

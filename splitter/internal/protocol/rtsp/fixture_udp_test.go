@@ -10,8 +10,8 @@ import (
 	"github.com/pion/rtcp"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 )
 

@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/rtsp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"

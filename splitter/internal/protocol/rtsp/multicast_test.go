@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"

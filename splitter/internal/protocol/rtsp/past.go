@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/wire"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/replay"

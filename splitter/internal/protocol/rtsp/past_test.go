@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"

@@ -16,10 +16,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/rtsp"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
 )

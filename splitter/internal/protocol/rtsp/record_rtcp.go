@@ -5,7 +5,7 @@ import (
 	"sync"
 
 	"weir/proxy"
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtspclient"
 )
 
 // observe counts an interleaved packet for the track's receiver reports.

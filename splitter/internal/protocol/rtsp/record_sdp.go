@@ -8,10 +8,10 @@ import (
 	"strings"
 	"sync/atomic"
 
-	"weir/proxy/rtsp"
-	"weir/proxy/rtspclient"
-	"weir/proxy/sdp"
-	"weir/proxy/udp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/protocol/rtspclient"
+	"weir/proxy/sys/udp"
 )
 
 // maxAnnouncementBytes limits an announced SDP.

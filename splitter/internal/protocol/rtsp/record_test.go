@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
-	"weir/proxy/wire"
 	"weir/splitter/internal/live/livetest"
 )
 

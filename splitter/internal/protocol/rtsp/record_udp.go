@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/live"
 )
 

@@ -6,8 +6,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promauto"
 
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/splitter/internal/live"
 )
 

@@ -11,9 +11,9 @@ import (
 	"github.com/pion/rtcp"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

@@ -1,5 +1,5 @@
 // Package rtsp pulls streams from RTSP servers, accepts publishers, and serves live feeds and VOD assets to RTSP
-// clients over TCP, UDP and multicast. Package proxy/rtsp handles the requests and sessions of viewers; this package
+// clients over TCP, UDP and multicast. Package proxy/protocol/rtsp handles the requests and sessions of viewers; this package
 // moves their media.
 //
 // Lock order: udpTarget.mu, connWriter.mu, liveSession.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come
@@ -22,9 +22,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/rtsp"
-	"weir/proxy/udp"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/rtsp"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"

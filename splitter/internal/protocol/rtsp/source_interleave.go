@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/live"
 )
 

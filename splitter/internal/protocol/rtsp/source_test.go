@@ -10,9 +10,9 @@ import (
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 )

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
 )

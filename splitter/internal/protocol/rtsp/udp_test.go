@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/netio"
 )
 

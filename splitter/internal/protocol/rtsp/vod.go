@@ -10,9 +10,9 @@ import (
 	"weak"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/sdp"
-	"weir/proxy/wire"
+	"weir/proxy/format/sdp"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift/replay"

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/vod"

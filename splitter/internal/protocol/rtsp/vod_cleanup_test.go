@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/wire"
 )
 
 // Viewers seek, pause and disconnect at random while the origin keeps failing and recovering. No slot, channel or

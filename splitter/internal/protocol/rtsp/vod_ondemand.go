@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/rtsp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtsp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/vod/playout"
 )

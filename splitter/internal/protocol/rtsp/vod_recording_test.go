@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/splittertest"
 )
 

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/wire"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/vod"

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/alert"
+	"weir/proxy/monitor/alert"
 	"weir/splitter/internal/ffmpeg"
 )
 

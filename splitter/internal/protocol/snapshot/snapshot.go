@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
-	"weir/proxy/stream"
+	"weir/proxy/format/sdp"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/media"

@@ -10,7 +10,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/srtconn"
 )

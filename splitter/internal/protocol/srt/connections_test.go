@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

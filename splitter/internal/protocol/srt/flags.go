@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
 )
 
 // Flags are the values of the -srt.* flags.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/pathrule"
-	"weir/proxy/source"
+	"weir/proxy/config/pathrule"
+	"weir/proxy/config/source"
 )
 
 // Passphrases holds the values of -srt.passphrase by prefix.

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
 	"weir/splitter/internal/srtconn"
 )
 

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/source"
-	"weir/proxy/stream"
+	"weir/proxy/config/source"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/push"
 	"weir/splitter/internal/remux"

@@ -17,8 +17,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/outcome"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/outcome"
+	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/publish"
 	"weir/splitter/internal/remux"

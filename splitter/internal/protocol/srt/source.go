@@ -15,8 +15,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/source"
+	"weir/proxy/config/source"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

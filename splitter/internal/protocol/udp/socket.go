@@ -9,7 +9,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 )
 
 // maxDatagram is the size of the largest UDP datagram.

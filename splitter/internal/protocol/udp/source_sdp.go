@@ -11,11 +11,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/host"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/textfile"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/textfile"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/live"
 )

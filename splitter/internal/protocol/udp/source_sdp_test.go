@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

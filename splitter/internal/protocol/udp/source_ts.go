@@ -10,9 +10,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
-	"weir/proxy/udp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"

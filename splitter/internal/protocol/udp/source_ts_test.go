@@ -13,7 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/proxy/udp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/format/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"

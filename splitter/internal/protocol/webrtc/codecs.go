@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/codec"
 )
 

@@ -13,9 +13,9 @@ import (
 	"github.com/pion/rtcp"
 	pionrtp "github.com/pion/rtp"
 
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
 )
 
 func rtpPacket(seq uint16, timestamp uint32, marker bool, payload ...byte) []byte {

@@ -11,8 +11,8 @@ import (
 
 	pionsdp "github.com/pion/sdp/v3"
 
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/sdp"
 )
 
 // Limits of an offer. That of a browser has two sections and 6 to 10 KiB.

@@ -19,8 +19,8 @@ import (
 
 	pionsdp "github.com/pion/sdp/v3"
 
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/proxy/sdp"
 )
 
 var browserOffer = `v=0

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/derive"
 	"weir/splitter/internal/diagnose"

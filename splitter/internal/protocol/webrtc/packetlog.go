@@ -3,7 +3,7 @@ package webrtc
 import (
 	"sync/atomic"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A packetLog keeps the last GOP, and at least historySeconds for retransmissions, within the other two limits. A

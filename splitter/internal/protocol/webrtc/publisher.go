@@ -13,9 +13,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"

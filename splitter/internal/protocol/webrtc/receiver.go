@@ -6,7 +6,7 @@ import (
 
 	"github.com/pion/rtcp"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 const (

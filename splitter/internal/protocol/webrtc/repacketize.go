@@ -9,7 +9,7 @@ import (
 	pionrtp "github.com/pion/rtp"
 	pioncodecs "github.com/pion/rtp/codecs"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/codec"
 )

@@ -30,8 +30,8 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/udp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/sys/udp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"
 	"weir/splitter/internal/publish"

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
+	"weir/proxy/format/dtlssrtp"
 	"weir/splitter/internal/publish"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/pion/rtcp"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/netio"
 )
 

@@ -12,8 +12,8 @@ import (
 	"github.com/pion/rtcp"
 
 	"weir/proxy"
-	"weir/proxy/dtlssrtp"
-	"weir/proxy/rtp"
+	"weir/proxy/format/dtlssrtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/netio"

@@ -19,9 +19,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/osfile"
-	"weir/proxy/stream"
+	"weir/proxy/monitor/event"
+	"weir/proxy/monitor/stream"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/timeshift"
 )
 

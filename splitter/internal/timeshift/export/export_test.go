@@ -15,7 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/event"
+	"weir/proxy/monitor/event"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/tsrtp"

@@ -16,9 +16,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/event"
-	"weir/proxy/host"
-	"weir/proxy/osfile"
+	"weir/proxy/monitor/event"
+	"weir/proxy/sys/host"
+	"weir/proxy/sys/osfile"
 	"weir/splitter/hls"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/replay"

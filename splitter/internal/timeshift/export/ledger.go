@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"weir/proxy/osfile"
+	"weir/proxy/sys/osfile"
 )
 
 const (

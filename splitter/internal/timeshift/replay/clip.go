@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/mp4"

@@ -13,7 +13,7 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/g711"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"

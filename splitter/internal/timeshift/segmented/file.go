@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/hlsts"

@@ -16,8 +16,8 @@ import (
 	iso "github.com/Eyevinn/mp4ff/mp4"
 	"go.uber.org/zap"
 
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/hls"
 	"weir/splitter/internal/format/media"

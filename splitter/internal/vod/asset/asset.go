@@ -10,7 +10,7 @@ package asset
 import (
 	"context"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/matroska"
 	"weir/splitter/internal/vod/asset/hlsfile"
 	"weir/splitter/internal/vod/asset/index"

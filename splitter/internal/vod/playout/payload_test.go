@@ -16,8 +16,8 @@ import (
 	"github.com/bluenviron/gortsplib/v4/pkg/format/rtpvp9"
 	"github.com/pion/rtp"
 
+	weirrtp "weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	weirrtp "weir/proxy/rtp"
 	"weir/splitter/internal/format/media"
 )
 

@@ -24,7 +24,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset"

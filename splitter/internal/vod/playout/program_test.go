@@ -12,8 +12,8 @@ import (
 	"weak"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/splittertest"
 )

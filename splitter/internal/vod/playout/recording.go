@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 )
 
 // RecordingSegmentDuration is the length of a recording's segments. It is short, because a segment can be played only

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 )
 
 // A PacketSink receives RTP packets at their send time.

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/rtspclient"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 

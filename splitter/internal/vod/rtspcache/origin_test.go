@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/wire"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtsp"
-	"weir/proxy/rtspclient"
-	"weir/proxy/wire"
 	"weir/splitter/internal/vod/playout"
 )
 

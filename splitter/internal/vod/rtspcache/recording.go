@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/sdp"
+	"weir/proxy/format/sdp"
 	"weir/splitter/internal/vod/playout"
 )
 

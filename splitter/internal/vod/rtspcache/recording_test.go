@@ -13,8 +13,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 

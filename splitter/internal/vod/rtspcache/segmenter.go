@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
-	"weir/proxy/sdp"
+	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 

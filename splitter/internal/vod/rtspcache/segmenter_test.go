@@ -8,9 +8,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/format/rtp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/proxy/rtp"
-	"weir/proxy/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 

@@ -10,8 +10,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/rtsp"
-	"weir/proxy/rtspclient"
+	"weir/proxy/protocol/rtsp"
+	"weir/proxy/protocol/rtspclient"
 	"weir/splitter/internal/vod/playout"
 )
 

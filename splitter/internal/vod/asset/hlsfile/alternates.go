@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/playlist"
-	"weir/proxy/rtp"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"

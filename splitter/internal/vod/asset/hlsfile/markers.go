@@ -8,7 +8,7 @@ import (
 	"sort"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/format/media"

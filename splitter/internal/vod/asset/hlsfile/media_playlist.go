@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/playlist"
+	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

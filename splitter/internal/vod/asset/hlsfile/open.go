@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy/playlist"
-	"weir/proxy/rtp"
+	"weir/proxy/format/playlist"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/asset/mp4file"

@@ -5,7 +5,7 @@ import (
 	"math"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/vod/asset/index"
 )
 

@@ -4,7 +4,7 @@ import (
 	"math"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 )
 

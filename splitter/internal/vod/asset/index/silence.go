@@ -6,7 +6,7 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 )
 

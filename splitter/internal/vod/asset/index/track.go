@@ -11,7 +11,7 @@ import (
 	"github.com/Eyevinn/mp4ff/hevc"
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/frames"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"

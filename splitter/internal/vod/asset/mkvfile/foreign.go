@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/matroska"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/subtitle"

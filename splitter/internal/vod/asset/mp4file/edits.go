@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset/index"

@@ -7,7 +7,7 @@ import (
 	"sort"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/vod/asset/index"
 )

@@ -5,7 +5,7 @@ import (
 	"sort"
 	"time"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"sort"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/vod/asset/index"

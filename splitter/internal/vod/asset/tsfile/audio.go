@@ -4,7 +4,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/proxy/rtp"
+	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/tsrtp"
