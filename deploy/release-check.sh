@@ -149,7 +149,7 @@ part_portable() {
 	local native='Worker|FanoutAllocations|SlowViewerGetsEverything|ByeOverTCP|BatchReader|LowBitRate|InheritedSocket'
 	run -v=false -tags e2e,portable -run 'SRT|WHEP|WHIP|WebRTC' -skip "Upgrade|$encoders" $e2e/{media,browser,node}
 	run -v=false -tags e2e,portable -skip "$native" ./proxy/sys/{tcp,udp} ./passthrough ./splitter \
-		./splitter/internal/{netio,srtconn,protocol/{rtsp,srt,udp,webrtc}}
+		./splitter/internal/{transport/{netio,srtconn},protocol/{rtsp,srt,udp,webrtc}}
 }
 
 part_prometheus() { run -parallel 5 -run "$prometheus" $e2e/cluster -args -prometheus; }

@@ -17,7 +17,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // A sharedEncoder sends the same frames at the same times to each connection: 25 fps of H.264 whose frames hold their

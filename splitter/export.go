@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/ladder"
+	"weir/splitter/internal/output/remux"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/export"
 )

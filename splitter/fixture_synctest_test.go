@@ -23,8 +23,8 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/splitter"
+	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mpegts"
 )
 
 // A pipeEdge is a splitter whose origins and viewers use in-memory connections, so that it can run under synctest.

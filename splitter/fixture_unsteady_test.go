@@ -17,10 +17,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
 )
 
 // file returns a file of the stream, which must exist.

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // A faultyEncoder sends H.264 and AAC without end, at about 19 KiB/s each. A test switches parts of that off.

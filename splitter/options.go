@@ -14,13 +14,13 @@ import (
 	"weir/proxy/sys/tcp"
 	"weir/proxy/traffic/builtin"
 	"weir/proxy/traffic/httprule"
-	"weir/splitter/flow"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/transport/multicast"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
-	"weir/splitter/multicast"
 )
 
 // Options are the splitter's flags. Each protocol declares its own flags; those without a field here have their

@@ -7,9 +7,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/publish"
 )
 
 // newHub returns the hub of the node's publishers. o must be valid.

@@ -10,9 +10,9 @@ import (
 
 	"weir/proxy/monitor/stream"
 	"weir/proxy/traffic/httprule"
+	"weir/splitter/internal/input/publish"
+	"weir/splitter/internal/output/push"
 	"weir/splitter/internal/protocol"
-	"weir/splitter/internal/publish"
-	"weir/splitter/internal/push"
 )
 
 // pushRules returns the valid values of -push in fs, which Flags has declared.

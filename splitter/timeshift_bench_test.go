@@ -16,7 +16,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/splittertest"

@@ -20,7 +20,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 func newTimeshiftCluster(t *testing.T) *simCluster {

@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
 )
 
 // A timeline is an mpegts.Sink that tracks the newest timestamp of two tracks, and counts discontinuities.

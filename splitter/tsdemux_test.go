@@ -15,7 +15,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/front"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 )
 
 // startTSOrigin runs an origin that loops 8 s of MPEG-TS over RTP, and returns its URL and those bytes.

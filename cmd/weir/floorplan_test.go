@@ -25,13 +25,13 @@ const (
 	modeTrees = " splitter/... cache/... passthrough/... admission/... "
 
 	// The layers of the splitter.
-	media = " splitter/flow splitter/frames splitter/chain splitter/mp4 splitter/mpegts splitter/radio splitter/hls " +
-		"splitter/dash splitter/multicast splitter/still splitter/page splitter/internal/page " +
-		"splitter/internal/format/* splitter/internal/loadcache splitter/internal/ffmpeg "
-	core   = " splitter/internal/live splitter/internal/derive splitter/internal/segmentaudio "
-	shared = " splitter/internal/web splitter/internal/fetch splitter/internal/remux splitter/internal/netio " +
-		"splitter/internal/election splitter/internal/push splitter/internal/publish splitter/internal/vod/... " +
-		"splitter/internal/srtconn splitter/internal/diagnose splitter/internal/ladder splitter/internal/timeshift/... "
+	media = " splitter/internal/media/flow splitter/internal/media/frames splitter/chain splitter/internal/format/mp4 splitter/internal/format/mpegts splitter/internal/format/radio splitter/internal/format/hls " +
+		"splitter/internal/format/hls/dash splitter/internal/transport/multicast splitter/still splitter/page splitter/internal/page " +
+		"splitter/internal/format/* splitter/internal/media/loadcache splitter/internal/media/ffmpeg "
+	core   = " splitter/internal/live splitter/internal/output/derive splitter/internal/output/segmentaudio "
+	shared = " splitter/internal/web splitter/internal/input/fetch splitter/internal/output/remux splitter/internal/transport/netio " +
+		"splitter/internal/output/election splitter/internal/output/push splitter/internal/input/publish splitter/internal/vod/... " +
+		"splitter/internal/transport/srtconn splitter/internal/output/diagnose splitter/internal/output/ladder splitter/internal/timeshift/... "
 
 	// base is what every service and mode may import.
 	base = system + formats + contract + endpoints
@@ -57,24 +57,24 @@ var floorPlan = []layer{
 	{"proxy/server/front", base + "proxy/server/front/internal/h2"},
 	{services, base},
 
-	{"splitter/internal/format/codec", system + formats},
+	{"splitter/internal/media/codec", system + formats},
 	{media, system + formats + contract + media}, // formats know no feeds and no viewers
 	{core, base + media + core},
-	{"splitter/internal/netio splitter/internal/srtconn", base + media},
+	{"splitter/internal/transport/netio splitter/internal/transport/srtconn", base + media},
 	{"splitter/internal/vod/...", base + media + core + "splitter/internal/vod/*"},
-	{"splitter/internal/push", base + core + "splitter/internal/election"},
-	{"splitter/internal/publish", // a forwarded publisher is a push
-		base + media + core + "splitter/internal/remux splitter/internal/push"},
-	{"splitter/internal/ladder", base + media + core + "splitter/internal/remux"},
+	{"splitter/internal/output/push", base + core + "splitter/internal/output/election"},
+	{"splitter/internal/input/publish", // a forwarded publisher is a push
+		base + media + core + "splitter/internal/output/remux splitter/internal/output/push"},
+	{"splitter/internal/output/ladder", base + media + core + "splitter/internal/output/remux"},
 	{"splitter/internal/web",
-		base + media + core + "splitter/internal/diagnose splitter/internal/ladder splitter/internal/timeshift"},
+		base + media + core + "splitter/internal/output/diagnose splitter/internal/output/ladder splitter/internal/timeshift"},
 	{"splitter/internal/timeshift/...",
 		base + media + core + "splitter/internal/timeshift/... splitter/internal/vod/*"},
-	{shared, base + media + core + "splitter/internal/diagnose"},
+	{shared, base + media + core + "splitter/internal/output/diagnose"},
 	{"splitter/internal/protocol/*", base + media + core + shared}, // protocols do not import each other
 	{"splitter/internal/protocol", base + media + core + shared + "splitter/internal/protocol/*"},
-	{"splitter/internal/pull", base + media + core},
-	{"splitter", base + media + core + shared + "splitter/internal/protocol/... splitter/internal/pull"},
+	{"splitter/internal/input/pull", base + media + core},
+	{"splitter", base + media + core + shared + "splitter/internal/protocol/... splitter/internal/input/pull"},
 	{"splitter/sources splitter/title splitter/film/... splitter/reel splitter/tape splitter/fmp4 splitter/station",
 		base + "splitter/*"}, // deprecated forwarders
 	{"cache/...", base + "cache/*"},

@@ -6,8 +6,8 @@ import (
 	"context"
 	"encoding/binary"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // Frame rates of the generated assets. Video PTS is one frame after DTS, as with B-frames.

@@ -15,7 +15,7 @@ import (
 	"weir/proxy/monitor/stream"
 	"weir/proxy/sys/moment"
 	"weir/proxy/traffic/uplink"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // A FeedState is the stage of a feed's lifecycle. Its values appear in the status JSON.

@@ -11,7 +11,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // newTestRegistry returns a registry that does not run.

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
 )
 
 // newFlow returns a flow whose tracks have the labels of the source's options. Since they are in its SDP, all outputs

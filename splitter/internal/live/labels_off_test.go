@@ -6,8 +6,8 @@ import (
 
 	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
 )
 
 func TestAudioOff(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/proxy/monitor/stream"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // A Ladder lists the encodings of a feed's video between which HLS and DASH players may switch. It is immutable.

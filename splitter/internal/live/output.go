@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/flow"
-	"weir/splitter/internal/ffmpeg"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/media/flow"
 )
 
 // An Output is the state that one protocol or packager keeps per feed, such as an HLS muxer. To read media, it joins

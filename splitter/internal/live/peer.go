@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 const (

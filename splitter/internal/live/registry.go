@@ -28,8 +28,8 @@ import (
 	"weir/proxy/monitor/stream"
 	"weir/proxy/traffic/httprule"
 	"weir/proxy/traffic/uplink"
-	"weir/splitter/flow"
-	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/media/flow"
 )
 
 // A PullFunc supplies a feed with media until ctx is done or it gives up. It calls Feed.Attach for each source, and

@@ -10,10 +10,10 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/monitor/stream"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/rtpjpeg"
-	"weir/splitter/internal/format/tsrtp"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/rtpjpeg"
 )
 
 // Stats returns the feed's tracks and figures. It leaves out the tracks of an input, since probing those would make it

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -5,9 +5,9 @@ import (
 
 	"weir/proxy/format/sdp"
 	"weir/proxy/monitor/stream"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/flow"
 )
 
 // An OmissionFunc says for each of a feed's tracks which outputs leave it out and why, or "".

@@ -11,9 +11,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
 )
 
 // tsDemux demultiplexes an MPEG-TS feed into a second flow with one RTP track per elementary stream, for outputs that

@@ -17,7 +17,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // newTSFeed returns a running feed that has received stream over the last 8 s.

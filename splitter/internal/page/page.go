@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/proxy/monitor/webui"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 //go:embed *.html *.css *.js

@@ -15,8 +15,8 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 const sdpJPEG = "m=video 0 RTP/AVP 26\n"

@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
-	"weir/splitter/mpegts"
 )
 
 // Open implements live.OpenSourceFunc for the schemes of all registrations. A URL that ends in #program=N selects one

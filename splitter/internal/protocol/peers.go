@@ -4,7 +4,7 @@ import (
 	"net/http"
 
 	"weir/proxy"
-	"weir/splitter/internal/derive"
+	"weir/splitter/internal/output/derive"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/web"
 )

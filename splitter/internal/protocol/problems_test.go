@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/diagnose"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/output/diagnose"
+	"weir/splitter/internal/output/remux"
 )
 
 const (

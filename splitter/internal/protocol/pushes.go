@@ -11,9 +11,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/pathrule"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/output/push"
 	"weir/splitter/internal/protocol/rtmp"
-	"weir/splitter/internal/push"
-	"weir/splitter/multicast"
+	"weir/splitter/internal/transport/multicast"
 )
 
 // ConnectOrigin is that of publish.Config. Only RTMP origins take publishers.

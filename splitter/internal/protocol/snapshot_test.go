@@ -17,9 +17,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/ffmpeg"
 	"weir/splitter/internal/protocol/snapshot"
 	"weir/splitter/internal/web"
 )

@@ -10,9 +10,9 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 // A joinProbe is a Sink that checks after each packet where a new viewer would start.

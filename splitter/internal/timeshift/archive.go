@@ -20,7 +20,7 @@ import (
 	"weir/proxy/monitor/event"
 	"weir/proxy/sys/host"
 	"weir/proxy/sys/osfile"
-	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/media/loadcache"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/media/loadcache"
 )
 
 // benchContent is a segment of 1 Mbit/s. Its zeros become holes in the files, so that a day fits on any disk.

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // The keys of the tracks that live HLS has in one playlist. Further tracks have those of media.Keys.

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // Names of renditions. Those of a ladder have the names of its muxers. No name contains "_", "." or "/".

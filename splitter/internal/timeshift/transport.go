@@ -11,13 +11,13 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/timeline"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/timeline"
 )
 
 const (

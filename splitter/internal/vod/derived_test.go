@@ -12,9 +12,9 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/ffmpeg"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/output/segmentaudio"
 )
 
 func filmWithAC3(t *testing.T, pool *ffmpeg.Pool) viewer {

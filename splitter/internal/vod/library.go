@@ -36,10 +36,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/sys/egress"
 	"weir/proxy/sys/hashlru"
-	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/loadcache"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media/loadcache"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"
 )

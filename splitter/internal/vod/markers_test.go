@@ -11,10 +11,10 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/scte35"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/scte35"
 )
 
 const id3Tag = "ID3\x04\x00\x00\x00\x00\x00\x04song"

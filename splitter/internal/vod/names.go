@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/splitter/internal/format/hlsts"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/hls/hlsts"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/page"
-	"weir/splitter/internal/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -15,8 +15,8 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -10,7 +10,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/media/subtitle"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -16,9 +16,9 @@ import (
 	"golang.org/x/text/encoding/charmap"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/subtitle"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/subtitle"
 )
 
 // tracksOrigin returns an origin with the files in testdata/tracks.

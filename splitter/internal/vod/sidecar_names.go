@@ -10,7 +10,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // sidecarStem returns the path of the entry's source file without its extension. Of several, such as movie-720.mp4 and

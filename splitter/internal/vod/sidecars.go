@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
 )
 
 // thumbnailCacheSize is enough for 150 keyframes of 1080p.

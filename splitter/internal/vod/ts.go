@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/vod/asset"
 )

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
 )
 
 var uriLine = regexp.MustCompile(`(?m)^film_.*`)

@@ -8,7 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/vod/asset"
 )
 

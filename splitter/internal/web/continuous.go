@@ -11,8 +11,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/splitter/internal/diagnose"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/output/diagnose"
 )
 
 // A SharedPackager shares one packager among the viewers of a feed, as remux.PackagerOutput does.

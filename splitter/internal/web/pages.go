@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/internal/ladder"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/output/ladder"
 	"weir/splitter/internal/page"
 	"weir/splitter/internal/timeshift"
 )

@@ -14,15 +14,14 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"weir/splitter/hls"
-	"weir/splitter/mp4"
+	"weir/splitter/splittertest"
 )
 
 // A baselineHLS is the cheapest possible LL-HLS server: one thread, one read per request, and one write of a prebuilt
 // response. Its playlists and parts match Weir's for the benchmark source. It parses only the request target, and
 // blocks on slow clients.
 type baselineHLS struct {
-	muxer  *hls.Muxer
+	muxer  *splittertest.Muxer
 	camera fragmentSource
 	list   []byte            // the playlist response, with headers
 	number int               // of the playlist
@@ -48,7 +47,7 @@ func baselineHLSMain(stdin io.Reader, stdout io.Writer) error {
 	if s.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	s.muxer = hls.New(hls.Options{Date: func(f *mp4.Fragment) time.Time { return s.camera.began.Add(f.Begins) }})
+	s.muxer = splittertest.NewMuxer(splittertest.Options{Date: func(f *splittertest.Fragment) time.Time { return s.camera.began.Add(f.Begins) }})
 	s.muxer.Add(s.camera.backlog()...)
 	s.updatePlaylist()
 	if err := s.watch(s.listener); err != nil {
@@ -106,7 +105,7 @@ func (s *baselineHLS) handle(fd int, buf []byte) error {
 	line, _, _ := bytes.Cut(buf[:n], []byte(" HTTP/1.1\r\n"))
 	wanted := strings.TrimPrefix(string(line), "GET /")
 	switch {
-	case !strings.HasPrefix(wanted, hls.LowLatencyPlaylist):
+	case !strings.HasPrefix(wanted, splittertest.LowLatencyPlaylist):
 		writeAll(fd, s.file(wanted))
 	case s.seen[fd] == s.number:
 		s.waiting = append(s.waiting, fd)
@@ -135,7 +134,7 @@ func writeAll(fd int, b []byte) {
 
 // updatePlaylist sends a changed playlist to the blocked connections.
 func (s *baselineHLS) updatePlaylist() {
-	list := s.get(hls.LowLatencyPlaylist)
+	list := s.get(splittertest.LowLatencyPlaylist)
 	if bytes.Equal(list, s.list) {
 		return
 	}
@@ -171,15 +170,15 @@ func (s *baselineHLS) get(name string) []byte {
 // A fragmentSource generates fMP4 fragments with the sizes of the benchmark source's stream.
 type fragmentSource struct {
 	began time.Time
-	init  *mp4.InitSegment
+	init  *splittertest.InitSegment
 	n     int
 }
 
 const frameDuration = sourcePeriod / sourceGOP
 
 // backlog returns the fragments that precede the first viewer: two GOPs and one more keyframe.
-func (c *fragmentSource) backlog() (fs []*mp4.Fragment) {
-	c.init = &mp4.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
+func (c *fragmentSource) backlog() (fs []*splittertest.Fragment) {
+	c.init = &splittertest.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
 	c.began = time.Now().Add(-2*sourcePeriod - frameDuration)
 	for range 2*sourceGOP + 1 {
 		fs = append(fs, c.next())
@@ -187,13 +186,13 @@ func (c *fragmentSource) backlog() (fs []*mp4.Fragment) {
 	return fs
 }
 
-func (c *fragmentSource) next() *mp4.Fragment {
+func (c *fragmentSource) next() *splittertest.Fragment {
 	size, key := sourceFrameSize, c.n%sourceGOP == 0
 	if key {
 		size *= 5
 	}
 	const around = 2*sourceAudioSize + 200 // audio and box overhead
-	f := &mp4.Fragment{
+	f := &splittertest.Fragment{
 		Head: c.init, Key: key, Bytes: make([]byte, size+around), Begins: time.Duration(c.n) * frameDuration,
 		Lasts: frameDuration,
 	}

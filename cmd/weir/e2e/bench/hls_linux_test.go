@@ -18,7 +18,7 @@ import (
 
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
-	"weir/splitter/hls"
+	"weir/splitter/splittertest"
 )
 
 const (
@@ -40,7 +40,7 @@ func BenchmarkHLS(b *testing.B) {
 		hlsPeer(b, "gohlslib-0.3s", 300*time.Millisecond), hlsPeer(b, "gohlslib-0.2s", 200*time.Millisecond),
 		&liveServer{
 			measuredProcess: &measuredProcess{name: "bare", pid: baseline.pid},
-			url:             "http://" + baseline.line(b) + "/" + hls.LowLatencyPlaylist,
+			url:             "http://" + baseline.line(b) + "/" + splittertest.LowLatencyPlaylist,
 		})
 }
 
@@ -173,7 +173,7 @@ func (s *liveServer) round(b *testing.B, binary string, viewers int) {
 		Parts, Missed uint64
 		Median        float64 `json:"mbit_per_s_median"`
 	}
-	isLowLatency := strings.HasSuffix(s.url, "/index.m3u8") || strings.HasSuffix(s.url, hls.LowLatencyPlaylist)
+	isLowLatency := strings.HasSuffix(s.url, "/index.m3u8") || strings.HasSuffix(s.url, splittertest.LowLatencyPlaylist)
 	if json.Unmarshal(out, &saw) != nil || err != nil || saw.Alive != viewers ||
 		isLowLatency && saw.Parts == 0 {
 		b.Fatalf("weir load of %s: %v\n%s", s.name, err, out)

@@ -19,7 +19,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
+	"weir/splitter/splittertest"
 )
 
 var whepHTTP = &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
@@ -65,7 +65,7 @@ func startWHEPPeer(b *testing.B, source string) (p *measuredProcess, feed func()
 	return p, func() {
 		out, err := net.Dial("udp", addr)
 		proxytest.Must(b, err)
-		packetizer, nal := frames.Packetizer{Type: 96, Most: 1188}, []byte{0x41}
+		packetizer, nal := splittertest.Packetizer{Type: 96, Most: 1188}, []byte{0x41}
 		c, err := rtspclient.Open(b.Context(), rtspclient.Options{
 			URL: "rtsp://" + source + "/live", Transport: "tcp", OnPacket: func(track int, pkt []byte) {
 				if track != 0 {

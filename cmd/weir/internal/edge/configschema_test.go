@@ -15,7 +15,6 @@ import (
 	"weir/proxy/config/pathrule"
 	"weir/proxy/config/source"
 	"weir/proxy/proxytest"
-	"weir/splitter/multicast"
 )
 
 // validConfig parses a configuration that must have no errors.
@@ -152,12 +151,9 @@ push:
 		"/my show=http://u:p%40@a/show.mp4#mode=near,every=2m")
 	f(c.vod.Channels, "/tv/my one="+list, "/tv/two="+list, "/tv/my three="+list,
 		"/tv/four=#asset=%2Fvod%2Fa%20b,asset=%2Fvod%2Fc,asset=%2Fvod%2Fc", "/tv/five=#asset=%2Fvod%2Fc")
-	pushes, _ := multicast.ParsePushes(c.Flags.Lookup("splitter.push").Value.String())
-	var got []string
-	for _, p := range pushes {
-		got = append(got, fmt.Sprintf("%s|%s|%d|%v|%v", p.Path, p.Name, p.Way.TTL, p.Plain, p.Silent))
-	}
-	if f(got, "/my cam|A, B|4|true|false", "/my tv|My TV|1|false|false"); c.vod.Memory != 1<<30 {
+	f([]string{c.Flags.Lookup("splitter.push").Value.String()},
+		"/my%20cam=rtp://239.1.1.1:5004#name=A%2C%20B,ttl=4,plain /my tv=udp://239.1.1.2:5004#name=My TV")
+	if c.vod.Memory != 1<<30 {
 		t.Errorf("vod.memory is %v", c.vod.Memory)
 	}
 }

@@ -16,9 +16,9 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
 )
 
 // muxClip muxes an RTP clip into an init segment and one media segment.

@@ -3,7 +3,7 @@ package bmff
 import (
 	"bytes"
 
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 )
 
 // A NALFraming says how the samples of a track delimit NAL units. The values 1 to 4 are the size of the length before

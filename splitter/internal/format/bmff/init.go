@@ -16,7 +16,7 @@ import (
 	"sync"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // An InitSegment is a parsed init segment.

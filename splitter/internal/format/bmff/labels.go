@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"weir/proxy/sys/textfile"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 )
 
 // dropChapters removes the tracks that hold the titles of chapters.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 )
 
 func FuzzTextSamples(f *testing.F) {

@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A Movie is a parsed moov box. It refers to the box's bytes.

@@ -7,7 +7,7 @@ import (
 	"slices"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // maxSamples bounds the samples of a live segment. Each takes memory, and a few bytes can declare a thousand.

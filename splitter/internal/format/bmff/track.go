@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/audioentry"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // A Track is a track of an init segment that can be sent over RTP.

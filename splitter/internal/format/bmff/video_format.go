@@ -7,9 +7,9 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 // A VideoFormat holds what manifests need to know about the coding of a video track.

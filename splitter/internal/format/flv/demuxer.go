@@ -11,9 +11,9 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/timeline"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/timeline"
 )
 
 const (

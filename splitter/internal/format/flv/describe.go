@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 // How long after the first frame a Demuxer waits for a track that may still come.

@@ -7,8 +7,8 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A declaration is what an encoder's onMetaData states for a track. What is unknown is zero.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 const (

@@ -12,12 +12,12 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/backlog"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/timeline"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/backlog"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/timeline"
 )
 
 const (

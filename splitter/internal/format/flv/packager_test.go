@@ -13,10 +13,10 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/format/standalone"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 // A packetQueue connects a Demuxer to a Packager.

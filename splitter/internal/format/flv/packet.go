@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strconv"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // A fourCC names a codec as Enhanced RTMP does. The codecs of the original format have one here too.

@@ -1,6 +1,6 @@
 package flv
 
-import "weir/splitter/internal/format/backlog"
+import "weir/splitter/internal/media/backlog"
 
 // An audience is the viewers of a packager between two changes. Its address identifies that period.
 type audience struct {

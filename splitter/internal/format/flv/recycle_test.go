@@ -3,7 +3,7 @@ package flv
 import (
 	"testing"
 
-	"weir/splitter/internal/format/backlog"
+	"weir/splitter/internal/media/backlog"
 )
 
 func TestSharedGOPIsReused(t *testing.T) {

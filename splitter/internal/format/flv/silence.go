@@ -6,8 +6,8 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // maxSilenceGap is the longest pause of the video that is filled, in milliseconds.

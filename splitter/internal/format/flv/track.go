@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 // A trackFormat is one configuration of a track's codec, with its RTP payload format. It is immutable.

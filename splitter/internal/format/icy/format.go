@@ -6,8 +6,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 
 	"weir/proxy/format/sdp"
 )

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 // An oggReader extracts Opus packets from Ogg pages (RFC 3533, RFC 7845). Servers chain a new logical stream for each

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 // ErrFormat is returned for a stream in an unsupported format.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // A frameScanner finds MPEG audio and ADTS frames in a byte stream, and skips everything else.

@@ -8,7 +8,7 @@ import (
 	"unicode"
 
 	"weir/proxy/format/playlist"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // maxLabel limits the name of a rendition, in characters.

@@ -3,7 +3,7 @@ package manifest
 import (
 	"testing"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 func TestNameShowsTheLanguage(t *testing.T) {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // The golden file of package vod has the text of VOD playlists and MPDs.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // An MPD is a DASH manifest.

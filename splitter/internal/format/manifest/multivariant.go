@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // A Multivariant is an HLS multivariant playlist.

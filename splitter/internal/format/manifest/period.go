@@ -6,8 +6,8 @@ import (
 	"sort"
 	"time"
 
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A Representation is a track with its segments.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"weir/splitter/internal/format/audioentry"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A Track is what a packager knows of a track. All that a manifest declares of it follows from these fields.

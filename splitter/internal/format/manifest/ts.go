@@ -5,8 +5,8 @@ import (
 	"regexp"
 	"slices"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // tsHeader has the lowest version that allows fractional durations (RFC 8216 §7).

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 func TestTSVariantsContainTheDefaultAudio(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 )
 
 // defaultCueDuration is for a subtitle whose block has no duration.

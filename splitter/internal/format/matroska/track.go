@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 )
 
 const (

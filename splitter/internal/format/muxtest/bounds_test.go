@@ -9,10 +9,10 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/frames"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
-	"weir/splitter/radio"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/radio"
+	"weir/splitter/internal/media/frames"
 )
 
 // A feeder is a live source that keeps no packet that has been read.

@@ -11,8 +11,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
 )
 
 // mp4File returns the fragments of a clip after the first one's init segment, as a viewer of live.mp4 gets them.

@@ -13,8 +13,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/dash"
-	"weir/splitter/frames"
+	"weir/splitter/internal/format/hls/dash"
+	"weir/splitter/internal/media/frames"
 )
 
 // maxScript is how many bytes of a damage script are applied.

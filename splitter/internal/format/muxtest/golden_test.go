@@ -14,8 +14,8 @@ import (
 
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/dash"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files")

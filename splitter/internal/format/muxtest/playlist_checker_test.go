@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/dash"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
 )
 
 // A playlistChecker checks all versions of a muxer's playlists against rfc8216bis, Apple's authoring rules and the

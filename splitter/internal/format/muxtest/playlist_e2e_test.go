@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 var playlistSeeds = flag.Uint64("playlist-seeds", 20, "number of random cameras in TestPlaylistsOfAnyCamera")

@@ -10,11 +10,11 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/frames"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/media/frames"
 )
 
 // playHLS streams the camera into a muxer that starts at the given time, and checks every version of its playlists.

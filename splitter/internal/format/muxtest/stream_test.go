@@ -14,11 +14,11 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/frames"
-	"weir/splitter/hls"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
-	"weir/splitter/radio"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/radio"
+	"weir/splitter/internal/media/frames"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -11,7 +11,7 @@ import (
 	"strings"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // An unsteadyCamera generates video on track 0 and AAC on track 1, with disturbed timestamps. Each frame contains its

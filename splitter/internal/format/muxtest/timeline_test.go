@@ -16,11 +16,11 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/media/frames"
 )
 
 // An outputFrame is a frame of the packaged output. Its times are in seconds. captured is -1 for silence.

@@ -5,8 +5,8 @@ package standalone
 import (
 	"time"
 
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 // A Reader reads frames for one packager, on a timeline that starts at frames.TimelineStart.

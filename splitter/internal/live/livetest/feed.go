@@ -14,9 +14,9 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/traffic/builtin"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/transport/netio"
 )
 
 // NewRegistry returns a registry that runs until the test ends, with defaults for the zero fields of cfg. Without a

@@ -14,9 +14,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 )
 
 // TSPackets returns n TS packets on one PID, numbered from first. Each has a PCR of its number in milliseconds.

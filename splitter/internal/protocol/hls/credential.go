@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/web"
 )

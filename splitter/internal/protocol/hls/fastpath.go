@@ -15,7 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/optional"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/web"
 )
 

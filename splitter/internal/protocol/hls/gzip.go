@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 
 	"weir/proxy/traffic/manifest"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 // A gzipCache holds the compressed playlists of one feed. Apple's HLS authoring specification requires gzip (§10.1).

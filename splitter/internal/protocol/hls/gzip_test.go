@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 // Each version of a playlist is compressed once, also while some players still get the previous one.

@@ -14,7 +14,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 )
 

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"weir/splitter/dash"
-	"weir/splitter/hls"
-	"weir/splitter/internal/ladder"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/output/ladder"
+	"weir/splitter/internal/output/remux"
 )
 
 // A ladderProvider packages the renditions of a feed as HLS and DASH on this edge.

@@ -5,7 +5,7 @@ import (
 	"net/url"
 	"time"
 
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 // A stand-in's playlist begins after the last segment of the failed packager. A player that reloads its playlist once

@@ -14,11 +14,11 @@ import (
 	"weir/proxy"
 	"weir/proxy/sys/hashlru"
 	"weir/proxy/sys/moment"
-	"weir/splitter/flow"
-	"weir/splitter/hls"
-	"weir/splitter/internal/ladder"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/ladder"
+	"weir/splitter/internal/output/remux"
 )
 
 // A feedOutput serves one feed as HLS and DASH. It packages the feed once for all players, from the first request until

@@ -14,10 +14,10 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sys/hashlru"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/output/remux"
 )
 
 // A peer that fails only occasionally, as on a restart, keeps packaging. One that fails repeatedly is abandoned.

@@ -9,14 +9,14 @@ import (
 	"time"
 
 	"weir/proxy/sys/moment"
-	"weir/splitter/dash"
-	"weir/splitter/flow"
-	"weir/splitter/frames"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/output/remux"
 )
 
 // A localSegmentProvider packages a feed as HLS and DASH on this edge. Calls of work must not overlap.

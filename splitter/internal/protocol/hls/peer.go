@@ -20,8 +20,8 @@ import (
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/sys/host"
 	"weir/proxy/sys/moment"
-	"weir/splitter/dash"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/live"
 )
 

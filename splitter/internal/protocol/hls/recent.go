@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy/sys/host"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 )
 
 var testSamples = make([]byte, 1<<20)

@@ -10,10 +10,10 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 // A time-shifted stream is recorded from its live segments, by the edge that packages it. The recording therefore

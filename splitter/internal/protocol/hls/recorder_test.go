@@ -13,10 +13,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/sys/hashlru"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/output/remux"
 	"weir/splitter/internal/timeshift"
 )
 

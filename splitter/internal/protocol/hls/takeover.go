@@ -10,13 +10,13 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sys/moment"
-	"weir/splitter/flow"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/ladder"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/ladder"
+	"weir/splitter/internal/output/remux"
 )
 
 // A packager that fails hands no window over. Its stand-in starts a new playlist from its own history, where the old

@@ -20,13 +20,13 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/web"
-	"weir/splitter/mp4"
 )
 
 func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {

@@ -10,10 +10,10 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/playlist"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/media/loadcache"
 )
 
 // maxTSBytes bounds the converted segments of all live streams.

@@ -15,12 +15,12 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 const (

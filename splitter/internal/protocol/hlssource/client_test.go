@@ -16,9 +16,9 @@ import (
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mpegts"
 )
 
 // expectSegments plays /list, and checks that ten segments from first on arrive without a pause.

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 )
 
 // A segmentDemuxer demuxes the consecutive segments of one media playlist.

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // Without EXT-X-MAP, a segment's own moov box describes it and the segments that follow.

@@ -8,10 +8,10 @@ import (
 
 	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media"
 )
 
 // A tsReader reads MPEG-TS or packed audio segments.

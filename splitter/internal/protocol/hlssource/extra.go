@@ -14,9 +14,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/sys/moment"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"weir/proxy/format/playlist"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/loadcache"
 )
 
 // A variantChoice lets the main playlist continue with another variant while its own has failed, without reopening the

@@ -18,12 +18,12 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 // A handlerTransport calls a handler without a network, for use under synctest.

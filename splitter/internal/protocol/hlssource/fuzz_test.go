@@ -16,8 +16,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -8,7 +8,7 @@ import (
 
 	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // The renditionGroups of a variant are its EXT-X-MEDIA tags. The zero value is for a media playlist on its own.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"weir/proxy/format/playlist"
-	"weir/splitter/internal/format/scte35"
+	"weir/splitter/internal/media/scte35"
 )
 
 // A marker is an SCTE-35 section, and its time from the start of a segment.

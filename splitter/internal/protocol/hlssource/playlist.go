@@ -20,8 +20,8 @@ import (
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/rtp"
 	"weir/proxy/sys/textfile"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

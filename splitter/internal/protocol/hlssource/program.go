@@ -11,8 +11,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
 )
 
 // A program is what a source has beside its main video and audio: extra renditions and variants, markers and metadata.

@@ -20,12 +20,12 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/scte35"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/scte35"
 )
 
 func programOf(s live.Source) *program {

@@ -14,9 +14,9 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
 )
 
 // A demuxingSource demuxes a live HLS stream into one RTP track per elementary stream. It is used for fragmented MP4,

@@ -14,7 +14,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // trackStats holds the RTP timestamps of a track's last sender report and first packet, and its packet count.

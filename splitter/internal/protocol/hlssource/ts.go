@@ -11,14 +11,14 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A tsSource relays the MPEG-TS segments of a live playlist without demuxing them, paced by their PCR.

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"weir/proxy/format/playlist"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
 )
 
 // These patterns match entries of a CODECS attribute, which also names the formats of subtitles (RFC 8216 §6.2.4).

@@ -12,7 +12,7 @@ import (
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 func TestLowerVariants(t *testing.T) {

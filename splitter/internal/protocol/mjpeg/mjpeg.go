@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/rtpjpeg"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media/rtpjpeg"
+	"weir/splitter/internal/output/remux"
 	"weir/splitter/internal/web"
 )
 

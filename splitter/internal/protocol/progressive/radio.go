@@ -11,10 +11,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/sdp"
 	"weir/splitter/internal/format/icy"
+	"weir/splitter/internal/format/radio"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/output/remux"
 	"weir/splitter/internal/web"
-	"weir/splitter/radio"
 )
 
 // An icecastViewer receives only a feed's audio frames, as from an Icecast server, with ICY metadata if it requests

@@ -10,8 +10,8 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/icy"
+	"weir/splitter/internal/format/radio"
 	"weir/splitter/internal/live"
-	"weir/splitter/radio"
 )
 
 // icecastStatus is the "icestats" object of Icecast's status-json.xsl.

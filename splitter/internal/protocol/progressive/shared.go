@@ -17,7 +17,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/sys/hashlru"
-	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

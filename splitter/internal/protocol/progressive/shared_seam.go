@@ -4,12 +4,12 @@ import (
 	"bytes"
 	"context"
 
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/remux"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/output/remux"
 )
 
 // A seam continues a proxied response from a feed, without a lost or repeated frame. Only attach may run concurrently

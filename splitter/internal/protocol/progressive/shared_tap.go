@@ -14,7 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/playlist"
-	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

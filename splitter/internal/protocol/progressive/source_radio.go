@@ -9,8 +9,8 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/icy"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

@@ -4,15 +4,15 @@ import (
 	"context"
 	"net/http"
 
-	"weir/splitter/flow"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/web"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 // An httpViewer is a viewer that receives a live stream as one long HTTP response.

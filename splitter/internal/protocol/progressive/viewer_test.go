@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/backlog"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/media/backlog"
 )
 
 // burstSkips maps a burst to the one that a viewer gets instead.

@@ -10,10 +10,10 @@ import (
 	"github.com/coder/websocket"
 
 	"weir/proxy"
-	"weir/splitter/internal/diagnose"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/output/diagnose"
 	"weir/splitter/internal/web"
-	"weir/splitter/mp4"
 )
 
 // playerProtocol is the WebSocket subprotocol of the player page. It adds text messages with a playerErrorNotice.

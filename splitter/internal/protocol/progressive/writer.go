@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/web"
-	"weir/splitter/mp4"
 )
 
 // A streamWriter sends a continuous stream over HTTP or a WebSocket. A write fails if the viewer accepts no data within

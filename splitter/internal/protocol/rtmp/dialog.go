@@ -15,8 +15,8 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/input/publish"
+	"weir/splitter/internal/media"
 )
 
 // idleTimeout is how long a client may stay connected without a stream. Apps connect when their preview opens, and

@@ -17,9 +17,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/publish"
 )
 
 // An edge is a Server with -publish /live/.

@@ -10,11 +10,11 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sys/moment"
-	"weir/splitter/flow"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/push"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/push"
+	"weir/splitter/internal/transport/netio"
 )
 
 // An originSession is the connection on which an encoder is forwarded to an origin.

@@ -3,8 +3,8 @@ package rtmp
 import (
 	"context"
 
-	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

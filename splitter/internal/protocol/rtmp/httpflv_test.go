@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/fetch"
 	"weir/splitter/internal/format/flv"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/input/publish"
 )
 
 // Presets for Wowza and Adobe's server append the default instance to the application, as in live/_definst_, which

@@ -11,10 +11,10 @@ import (
 
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/push"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/output/push"
 )
 
 // maxGOP is the keyframe interval that Facebook allows, with room for 29.97 fps and jitter.

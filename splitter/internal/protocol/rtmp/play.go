@@ -7,10 +7,10 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/netio"
 )
 
 // An output is a share in the FLV packager of a feed.

@@ -10,7 +10,7 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/input/publish"
 )
 
 // mediaTimeout is how long a publisher may take to send its first usable frame. OBS needs 3 s at 10 fps.

@@ -16,13 +16,13 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/pathrule"
 	"weir/proxy/sys/textfile"
-	"weir/splitter/internal/format/backlog"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/push"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/backlog"
+	"weir/splitter/internal/output/push"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/netio"
 )
 
 const (

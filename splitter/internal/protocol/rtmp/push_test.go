@@ -12,11 +12,11 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/ffmpeg"
 	"weir/splitter/internal/format/flv"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/push"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/output/push"
 )
 
 var audioMetadata = message{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", object("audiocodecid", 7.0))}

@@ -13,8 +13,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/publish"
 )
 
 // Listeners declares -rtmp and -rtmps.

@@ -14,7 +14,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // clientHello is a handshake whose C2 does not echo S1, as from Streamlabs.

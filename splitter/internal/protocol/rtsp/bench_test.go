@@ -16,7 +16,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // A discardPoller reads and discards the data of many sockets on one goroutine.

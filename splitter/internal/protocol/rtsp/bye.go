@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 )
 
 // These constants set how long the server waits for slow viewers to be sent an RTCP BYE, and how often it checks on

@@ -11,9 +11,9 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sys/poison"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/transport/netio"
 )
 
 // The limits of a connection's writes and buffers, in bytes.

@@ -14,7 +14,7 @@ import (
 
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // A disconnected viewer gets a BYE for each track at a packet boundary, and nothing after it, with both blocking and

@@ -11,7 +11,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // A trackPacket is an RTP packet that a viewer received on a track.

@@ -15,7 +15,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // smallBufferPair returns a TCP connection with small buffers and an Ethernet MSS, like one over a real network.

@@ -12,12 +12,12 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/input/pull"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/pull"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/timeshift"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/vod"
 )
 

@@ -12,7 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 )
 
 // A udpFixture is a feed with one UDP session, assembled without RTSP requests.

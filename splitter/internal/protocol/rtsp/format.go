@@ -3,9 +3,9 @@ package rtsp
 import (
 	"slices"
 
-	"weir/splitter/internal/diagnose"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/diagnose"
 )
 
 // Format says which tracks RTSP viewers get: those that the feed began with, except for sparse ones.

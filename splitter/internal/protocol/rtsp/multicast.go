@@ -17,11 +17,11 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/multicast"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/election"
+	"weir/splitter/internal/transport/multicast"
+	"weir/splitter/internal/transport/netio"
 )
 
 // A multicastGroup is the multicast delivery of one feed. While any member plays, each packet is sent once to the

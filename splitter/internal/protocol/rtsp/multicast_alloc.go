@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"sync"
 
-	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/output/election"
 )
 
 // A multicastAddrAllocator assigns multicast addresses to feeds.

@@ -4,7 +4,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 )
 
 // joinDelay is how long a new member also gets the stream by unicast, until its IGMP join has reached the switches.

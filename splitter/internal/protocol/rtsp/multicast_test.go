@@ -14,11 +14,11 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/protocol/rtsp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
-	"weir/splitter/internal/election"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/multicast"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/election"
+	"weir/splitter/internal/transport/multicast"
 )
 
 // newMulticastFeed returns a feed whose group address is loopback, so that no packet leaves the host.

@@ -20,8 +20,8 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/proxy/format/wire"
 	"weir/proxy/protocol/rtsp"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/publish"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 // marshalReport returns a compound RTCP packet with a receiver report of the given blocks.

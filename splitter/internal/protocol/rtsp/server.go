@@ -25,13 +25,13 @@ import (
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/rtsp"
 	"weir/proxy/sys/udp"
-	"weir/splitter/internal/election"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/output/election"
 	"weir/splitter/internal/timeshift"
+	"weir/splitter/internal/transport/multicast"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/vod"
-	"weir/splitter/multicast"
 )
 
 // Config configures a Server.

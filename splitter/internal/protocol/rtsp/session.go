@@ -11,10 +11,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/transport/netio"
 )
 
 // A liveSession is one RTSP viewer of a live feed. Its Reader is guarded by the data-plane lock: connWriter.mu over

@@ -20,9 +20,9 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/sys/moment"
-	"weir/splitter/flow"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/media/flow"
 )
 
 // These RTSP headers are used only when one edge pulls a stream from another.

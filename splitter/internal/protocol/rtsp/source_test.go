@@ -13,8 +13,8 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 )
 
 // A keepalive response ends the source if the origin has lost the session or is draining, but not if it only lacks the

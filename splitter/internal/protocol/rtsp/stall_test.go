@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 // A stalled viewer retains no more media than the GOP cache, whatever the GOP length. Its jumps are counted.

@@ -7,8 +7,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 // sendGOP sends a GOP with two audio packets per frame, and waits until it is published.

@@ -13,9 +13,9 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
 )
 
 // streamResolver implements rtsp.Backend: it resolves requests to live feeds and VOD assets.

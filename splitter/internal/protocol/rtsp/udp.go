@@ -4,8 +4,8 @@ import (
 	"net"
 	"sync"
 
-	"weir/splitter/flow"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/transport/netio"
 )
 
 // A udpTarget sends one session's media over UDP.

@@ -10,7 +10,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/proxy/sys/udp"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 )
 
 // A start burst arrives complete and in order, at no more than 64 packets per 5 ms, while new packets are published.

@@ -13,8 +13,8 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/proxy/format/wire"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/timeshift/replay"
 	"weir/splitter/internal/vod"
 )

@@ -7,8 +7,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/vod"
 	"weir/splitter/internal/vod/playout"
 )

@@ -12,7 +12,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/vod/playout"
 )
 

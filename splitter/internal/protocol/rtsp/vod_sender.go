@@ -6,7 +6,7 @@ import (
 	"net/netip"
 
 	"weir/proxy"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/vod/playout"
 )
 

@@ -14,8 +14,8 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/rtsp"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/vod/playout"
 )
 

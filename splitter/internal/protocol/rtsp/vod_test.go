@@ -20,7 +20,7 @@ import (
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/vod"
 )
 

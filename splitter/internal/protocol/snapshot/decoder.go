@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/splitter/internal/ffmpeg"
+	"weir/splitter/internal/media/ffmpeg"
 )
 
 // maxFailures is how many streams and files with a failed JPEG are remembered.

@@ -12,7 +12,7 @@ import (
 
 	"weir/proxy/monitor/stream"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/srtconn"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 // Connections lists the SRT connections of all streams, and is the collector of their metrics.

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/tsrtp"
-	"weir/splitter/internal/srtconn"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 // maxPushLag is how old the keyframe may be at which a push starts.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
-	"weir/splitter/internal/format/tsrtp"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 )
 
 var (

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/config/source"
-	"weir/splitter/internal/srtconn"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 const (

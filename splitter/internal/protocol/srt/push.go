@@ -9,11 +9,11 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/source"
 	"weir/proxy/monitor/stream"
+	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/push"
-	"weir/splitter/internal/remux"
-	"weir/splitter/internal/srtconn"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/output/push"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 const (

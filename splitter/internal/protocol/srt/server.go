@@ -19,11 +19,11 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/monitor/stream"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/publish"
-	"weir/splitter/internal/remux"
-	"weir/splitter/internal/srtconn"
-	"weir/splitter/mpegts"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 // Listeners declares -srt.

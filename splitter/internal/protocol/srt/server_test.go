@@ -5,11 +5,11 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/publish"
-	"weir/splitter/internal/srtconn"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 func TestOnlyShutdownEndsAnEvent(t *testing.T) {

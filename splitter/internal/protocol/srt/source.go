@@ -17,10 +17,10 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/source"
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/srtconn"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 // Sources opens srt:// sources, and holds the ports of those that listen.

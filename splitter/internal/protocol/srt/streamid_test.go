@@ -8,7 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/srtconn"
+	"weir/splitter/internal/transport/srtconn"
 )
 
 func TestStreamIDs(t *testing.T) {

@@ -18,14 +18,14 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/splitter/flow"
+	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/push"
-	"weir/splitter/internal/remux"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/push"
+	"weir/splitter/internal/output/remux"
+	"weir/splitter/internal/transport/multicast"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/web"
-	"weir/splitter/mpegts"
-	"weir/splitter/multicast"
 )
 
 // Pushes holds what the UDP pushes of a node share.

@@ -7,7 +7,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 )
 
 // A captureTimeEstimator estimates the capture time of a track's packets from their arrival. A packet with several

@@ -10,8 +10,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/flow"
 )
 
 // An rtpGenerator makes RTP packets with consecutive sequence numbers, and the SSRC track+1.

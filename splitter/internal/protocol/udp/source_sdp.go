@@ -16,7 +16,7 @@ import (
 	"weir/proxy/sys/host"
 	"weir/proxy/sys/textfile"
 	"weir/proxy/sys/udp"
-	"weir/splitter/internal/fetch"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

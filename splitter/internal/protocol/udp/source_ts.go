@@ -13,8 +13,8 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/sys/udp"
-	"weir/splitter/internal/fetch"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
 

@@ -14,7 +14,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/sys/udp"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 )
 
 // A codecSpec is a payload format that WebRTC carries.

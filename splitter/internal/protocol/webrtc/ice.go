@@ -12,7 +12,7 @@ import (
 	"github.com/pion/stun/v4"
 	"golang.org/x/time/rate"
 
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 )
 
 const (

@@ -11,11 +11,11 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/flow"
-	"weir/splitter/internal/derive"
-	"weir/splitter/internal/diagnose"
-	"weir/splitter/internal/format/media"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/output/derive"
+	"weir/splitter/internal/output/diagnose"
 )
 
 var outputs = &live.OutputKind[*output]{

@@ -16,10 +16,10 @@ import (
 	"weir/proxy/format/dtlssrtp"
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 const (

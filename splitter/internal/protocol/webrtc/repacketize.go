@@ -10,8 +10,8 @@ import (
 	pioncodecs "github.com/pion/rtp/codecs"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 const (

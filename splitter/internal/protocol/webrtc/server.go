@@ -32,9 +32,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/dtlssrtp"
 	"weir/proxy/sys/udp"
+	"weir/splitter/internal/input/publish"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/transport/netio"
 	"weir/splitter/internal/web"
 )
 

@@ -11,7 +11,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/dtlssrtp"
-	"weir/splitter/internal/publish"
+	"weir/splitter/internal/input/publish"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/transport/netio"
 )
 
 const (

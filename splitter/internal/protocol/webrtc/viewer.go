@@ -14,9 +14,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/dtlssrtp"
 	"weir/proxy/format/rtp"
-	"weir/splitter/flow"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/netio"
+	"weir/splitter/internal/media/flow"
+	"weir/splitter/internal/transport/netio"
 )
 
 const (

@@ -18,7 +18,7 @@ import (
 	"weir/proxy/monitor/event"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/timeshift"
 )
 

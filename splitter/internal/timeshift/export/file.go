@@ -19,7 +19,7 @@ import (
 	"weir/proxy/monitor/event"
 	"weir/proxy/sys/host"
 	"weir/proxy/sys/osfile"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/timeshift/replay"
 )

@@ -16,10 +16,10 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 const (

@@ -11,7 +11,7 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"weir/proxy"
-	"weir/splitter/internal/loadcache"
+	"weir/splitter/internal/media/loadcache"
 	"weir/splitter/internal/timeshift"
 )
 

@@ -19,10 +19,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 // A Request selects what to replay.

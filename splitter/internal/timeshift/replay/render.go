@@ -14,14 +14,14 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 // A renderer reads the media of parts. The same part and Joiner always give the same bytes.

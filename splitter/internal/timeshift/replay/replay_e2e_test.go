@@ -13,9 +13,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media/codec"
 )
 
 // run passes a file to ffmpeg or ffprobe, which must not complain, and returns the lines of its output.

@@ -17,16 +17,16 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod/playout"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mpegts"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/manifest"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/timeshift"
 )
 

@@ -16,12 +16,12 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/dash"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod"
-	"weir/splitter/mp4"
 )
 
 // anamorphicPQ is the SPS of HDR video with 64x48 pixels, whose aspect ratio is 4:3.

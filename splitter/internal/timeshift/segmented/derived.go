@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/hls"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/timeshift"
 )
 

@@ -12,10 +12,10 @@ import (
 	iso "github.com/Eyevinn/mp4ff/mp4"
 	"go.uber.org/zap"
 
-	"weir/splitter/internal/ffmpeg"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/ffmpeg"
+	"weir/splitter/internal/output/segmentaudio"
 )
 
 func writeDerived(j ffmpeg.Job) error {

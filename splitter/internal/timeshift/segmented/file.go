@@ -13,14 +13,14 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/rtp"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/hlsts"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/hlsts"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/subtitle"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 // A File is the parsed name of a file that a playlist or MPD refers to.

@@ -18,12 +18,12 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/frames"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 const (

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 // Index returns the multivariant playlist of a view.

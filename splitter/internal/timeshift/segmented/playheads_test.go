@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/hls"
+	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/timeshift"
 )
 

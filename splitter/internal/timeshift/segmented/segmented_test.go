@@ -12,8 +12,8 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/scte35"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/scte35"
 	"weir/splitter/internal/timeshift"
 )
 

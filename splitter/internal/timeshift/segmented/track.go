@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 	"weir/splitter/internal/timeshift"
-	"weir/splitter/mp4"
 )
 
 // muxedKey selects the video and the main audio, as far as a segment has them.

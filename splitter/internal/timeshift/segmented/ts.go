@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/hls"
-	"weir/splitter/internal/format/hlsts"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/timeshift"
 )
 

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/hls"
-	"weir/splitter/internal/segmentaudio"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/timeshift"
 )
 

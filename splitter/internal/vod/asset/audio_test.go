@@ -16,11 +16,11 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 // pipe runs ffmpeg on in, and returns its output. Any error message fails the test.

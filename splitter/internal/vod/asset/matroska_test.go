@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 	"weir/splitter/internal/vod/asset/index"
 )
 

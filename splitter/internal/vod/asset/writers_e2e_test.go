@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mp4"
 )
 
 func readFile(t testing.TB, path string) []byte {

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/splittertest"
 )
 

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"fmt"
 
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset"
 )
 

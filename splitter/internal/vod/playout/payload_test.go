@@ -18,7 +18,7 @@ import (
 
 	weirrtp "weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // filled returns n bytes that start with the given ones.

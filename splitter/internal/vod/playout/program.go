@@ -25,8 +25,8 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset"
 )
 

@@ -11,11 +11,11 @@ import (
 	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/bmff"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/scte35"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/scte35"
 	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/asset/tsfile"
-	"weir/splitter/mp4"
 )
 
 // addSplices sets Splices from the markers in the asset's media playlist.

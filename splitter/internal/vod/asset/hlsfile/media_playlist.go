@@ -11,13 +11,13 @@ import (
 
 	"weir/proxy/format/playlist"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/asset/mp4file"
 	"weir/splitter/internal/vod/asset/tsfile"
-	"weir/splitter/mpegts"
 )
 
 // A mediaPlaylist is the list of source segments in one HLS media playlist.

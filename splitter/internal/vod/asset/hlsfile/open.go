@@ -10,7 +10,7 @@ import (
 
 	"weir/proxy/format/playlist"
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/asset/mp4file"
 )

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/subtitle"
 )
 
 // A TrackInfo describes a track of the file, whether or not viewers get it.

@@ -11,9 +11,9 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 )
 
 // A Builder is an Asset that a container's package is filling in. Its fields and methods are apart from those of Asset,

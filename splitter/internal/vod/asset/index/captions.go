@@ -5,7 +5,7 @@ import (
 	"context"
 	"slices"
 
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 )
 
 // HasCaptionSEI reports whether part of a file has closed captions, or the padding that stands in for them.

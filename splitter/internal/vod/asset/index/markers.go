@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // The ad markers of an HLS playlist are known when it is opened, and become Asset.Splices. To list those in the media,

@@ -3,7 +3,7 @@ package index
 import (
 	"slices"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 // Caches and other edges may hold segments from earlier releases, so a segment's name must change with its bytes. Those

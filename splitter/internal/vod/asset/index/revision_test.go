@@ -3,7 +3,7 @@ package index
 import (
 	"testing"
 
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 func TestOnlyAnotherChoiceOfAudioRenamesSegments(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 )
 
 // A SampleRun is a sequence of consecutive samples of one track, with the DTS of the first in ticks.

@@ -6,8 +6,8 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
+	"weir/splitter/internal/format/mp4/audioentry"
 )
 
 // A SampleSink receives samples, one track after another.

@@ -7,7 +7,7 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 )
 
 // Silence describes the silent frames that pad an audio track that starts after the video, or ends before it.

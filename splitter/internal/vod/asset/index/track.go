@@ -12,12 +12,12 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/mp4"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 )
 
 // A Track is a track that was selected for playback.

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/audioentry"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
 )
 

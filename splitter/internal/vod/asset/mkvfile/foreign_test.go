@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/splitter/internal/format/matroska"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 )
 
 func FuzzForeignTrack(f *testing.F) {

@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset/index"
 )
 

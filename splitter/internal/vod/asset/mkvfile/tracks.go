@@ -14,12 +14,12 @@ import (
 	"github.com/bluenviron/mediacommon/v2/pkg/codecs/vp9"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
 	"weir/splitter/internal/format/matroska"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset/index"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/subtitle"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/subtitle"
 	"weir/splitter/internal/vod/asset/index"
 )
 

@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
 )
 

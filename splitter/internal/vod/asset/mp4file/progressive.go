@@ -7,8 +7,8 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset/index"
 )
 

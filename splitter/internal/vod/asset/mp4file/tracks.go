@@ -7,8 +7,8 @@ import (
 	box "github.com/Eyevinn/mp4ff/mp4"
 
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
 )
 

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/teletext"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/teletext"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mp4"
-	"weir/splitter/mpegts"
 )
 
 // readAll is like read, but returns every track.

@@ -8,11 +8,11 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mpegts"
 )
 
 // Demuxer is the demuxer of MPEG-TS and of packed audio.

@@ -7,10 +7,10 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mpegts"
 )
 
 // Timestamps in a TS file jump where two recordings were concatenated or the encoder restarted. Such discontinuities

@@ -10,10 +10,10 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mpegts"
 )
 
 // HasSignature reports whether a file that starts with head is MPEG-TS. Anything may precede its first packet, such as

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
-	"weir/splitter/internal/format/tsrtp"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mpegts"
 )
 
 // reader is the SegmentReader of an MPEG-TS file, which has no index. It divides the file's duration into

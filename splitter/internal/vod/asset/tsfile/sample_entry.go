@@ -5,13 +5,13 @@ import (
 
 	box "github.com/Eyevinn/mp4ff/mp4"
 
-	"weir/splitter/frames"
-	"weir/splitter/internal/format/audioentry"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/codec"
-	"weir/splitter/internal/format/media"
+	"weir/splitter/internal/format/mp4/audioentry"
+	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset/index"
-	"weir/splitter/mpegts"
 )
 
 // tsTrack describes an elementary stream as an MP4 track. It fails if the frames do not suffice to start a decoder.

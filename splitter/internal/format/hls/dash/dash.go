@@ -1,0 +1,122 @@
+// Package dash presents the segments of a live HLS muxer as MPEG-DASH (ISO/IEC 23009-1), with an AdaptationSet per
+// track.
+//
+// It stores no media and does no work until a request arrives. A segment is then split by track, once for all viewers.
+// The package knows nothing of HTTP.
+//
+// The manifest's timeline is this machine's Unix time, whichever muxer made a segment. Players therefore continue
+// across a change of muxer, and see a source outage as a gap. New parameter sets or tracks start a new Period.
+package dash
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"strings"
+
+	"weir/splitter/internal/format/hls"
+)
+
+// Prefix starts the name of every file in a manifest.
+const Prefix = hls.Prefix + "dash_"
+
+// A Muxer produces the live DASH of one flow. It is safe for concurrent use.
+type Muxer struct {
+	source *hls.Muxer
+	query  string
+	id     string // see hls.Muxer.ID
+	mpd    presentation
+}
+
+// New returns a muxer for the segments of from. query, without a question mark, is appended to every URL in the
+// manifest.
+func New(from *hls.Muxer, query string) *Muxer {
+	return &Muxer{source: from, query: query, id: from.ID()}
+}
+
+// Manifest returns the current MPD. It waits until there is a complete segment.
+func (mux *Muxer) Manifest(ctx context.Context) (*hls.Response, error) {
+	return mux.mpd.manifest(ctx, []*hls.Muxer{mux.source}, mux.query)
+}
+
+// FinalManifest returns the MPD that ends the stream of a sealed muxer.
+func (mux *Muxer) FinalManifest(ctx context.Context) (*hls.Response, error) {
+	return mux.mpd.finalManifest(ctx, []*hls.Muxer{mux.source}, mux.query)
+}
+
+// ErrRetry is returned by Get for a segment that was completed during the request. The next manifest lists it.
+var ErrRetry = errors.New("the segment has just been completed; reload the manifest")
+
+// Get returns a file that the manifest lists.
+//
+// ffmpeg also requests the segment after the last one in a tight loop until it exists, and then fetches it again from
+// the next manifest. Get therefore holds such a request until the segment is complete, and returns ErrRetry.
+func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
+	all, _, err := mux.source.Segments(ctx)
+	if err != nil {
+		return nil, err
+	}
+	id, track, kind, number := parseFileName(name)
+	if id != mux.id {
+		return nil, hls.ErrNotFound
+	}
+	for i := range all {
+		pieces, err := mux.file(ctx, &all[i], track, kind, number)
+		if err != nil {
+			return nil, err
+		}
+		if pieces != nil {
+			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * mux.source.TargetDuration()}, nil
+		}
+	}
+	if last := &all[len(all)-1]; kind == "seg" && isSegmentEnd(last, track, number) {
+		if err := mux.source.WaitSegment(ctx, last.Number); err != nil {
+			return nil, err
+		}
+		return nil, ErrRetry
+	}
+	return nil, hls.ErrNotFound
+}
+
+// file returns one track of s as a file: its init segment if kind is "init", or its media segment if kind is "seg".
+// number is the init segment's number or the media's start time. file returns nil if s does not match.
+func (mux *Muxer) file(
+	ctx context.Context, s *hls.Segment, name trackName, kind string, number int64,
+) ([][]byte, error) {
+	switch t, ok := trackOf(s, name); {
+	case !ok:
+	case kind == "init" && number == int64(s.Inits):
+		return [][]byte{t.init()}, nil
+	case kind == "seg":
+		if at, duration := t.span(); duration > 0 && at == number {
+			return mux.content(ctx, t)
+		}
+	}
+	return nil, nil
+}
+
+// isSegmentEnd reports whether a track of s ends at the given manifest time.
+func isSegmentEnd(s *hls.Segment, name trackName, time int64) bool {
+	at, duration := spanOf(s, name)
+	return duration > 0 && at+duration == time
+}
+
+// filePrefix returns the start of the file names of a track's init or media segments, without the number that follows.
+func (mux *Muxer) filePrefix(track trackName, kind string) string {
+	return Prefix + mux.id + "_" + string(track) + "_" + kind + "_"
+}
+
+// parseFileName splits the name of a muxer's file. id is "" for any other name.
+func parseFileName(name string) (id string, track trackName, kind string, number int64) {
+	rest, hasPrefix := strings.CutPrefix(name, Prefix)
+	rest, _, _ = strings.Cut(rest, ".")
+	fields := strings.Split(rest, "_")
+	if !hasPrefix || len(fields) != 4 {
+		return "", "", "", 0
+	}
+	number, err := strconv.ParseInt(fields[3], 10, 64)
+	if err != nil {
+		return "", "", "", 0
+	}
+	return fields[0], trackName(fields[1]), fields[2], number
+}

@@ -1,0 +1,88 @@
+package hlsts
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"weir/proxy/format/playlist"
+	"weir/splitter/internal/media"
+)
+
+func TestConvertLegacy(t *testing.T) {
+	const audio = `#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="a",NAME="English",LANGUAGE="en",DEFAULT=YES,URI=`
+	const variant, target = "\n#EXT-X-STREAM-INF:BANDWIDTH=9,CODECS=", "#EXT-X-TARGETDURATION:2\n"
+	f := func(source, want string) {
+		t.Helper()
+		if got, err := ConvertLegacy([]byte("#EXTM3U\n" + source)); string(got) != "#EXTM3U\n"+want {
+			t.Errorf("got %v and\n%s\nwant\n%s", err, got, want)
+		}
+	}
+	f(audio+`"a.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.m3u8"+variant+`"avc1"`+"\nv.m3u8\n",
+		audio+`"a.ts.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.ts.m3u8\n")
+	f(audio+`"a.m3u8"`+variant+`"avc1,fLaC",AUDIO="a"`+"\nv.m3u8\n", variant[1:]+`"avc1"`+"\nv.ts.m3u8\n")
+	const numbers = target + "#EXT-X-MEDIA-SEQUENCE:17\n#EXT-X-DISCONTINUITY-SEQUENCE:3\n"
+	f(numbers+`#EXT-X-MAP:URI="a_init0.mp4"`+"\n#EXTINF:2,\na_seg17.m4s\n",
+		"#EXT-X-VERSION:3\n"+numbers+"#EXTINF:2.00000,\na_map0.seg17.1.ts\n")
+}
+
+// Each frame goes to one segment of video, although the frames lag behind the boundaries of their own segments.
+func TestEachAudioFrameIsSharedOnce(t *testing.T) {
+	const ms, length, frame, lag = time.Millisecond, 2 * time.Second, 20 * time.Millisecond, 100 * time.Millisecond
+	for _, step := range []time.Duration{700 * ms, length - ms/2, length, length + ms/2, 5000 * ms} {
+		next := -lag
+		for video := (Span{0, step}); video.From < time.Minute; video = (Span{video.To, video.To + step}) {
+			for start := time.Duration(0); start < time.Minute; start += length {
+				share, ok := video.Share(Span{start, start + length})
+				var all []media.Frame
+				for at := start; ok && at < start+length; at += frame {
+					all = append(all, media.Frame{DTS: at - lag})
+				}
+				for _, f := range share.Trim(all) {
+					if f.DTS != next || f.DTS < video.From-lag-ms || f.DTS >= video.To {
+						t.Fatalf("%v has the frame at %v, want %v", video, f.DTS, next)
+					}
+					next += frame
+				}
+			}
+		}
+		if next != time.Minute-lag {
+			t.Errorf("with segments of %v, the audio ends at %v", step, next)
+		}
+	}
+}
+
+func TestSegmentNames(t *testing.T) {
+	for _, want := range []Segment{
+		{"weir_ab_video_init3.mp4", "weir_ab_video_seg17.m4s", 1},
+		{"weir_past_main_audio_i99.mp4", "weir_past_main_audio_s5-40.m4s", 1},
+		{"film_0_ab_all_init.mp4", "film_0_ab_all_3_900.m4s", 1},
+	} {
+		name, hasQuery := strings.CutSuffix(segmentURI(want.Init+"?a_b.c", want.Media+"?a_b.c", 17), "?a_b.c")
+		if got, _ := ParseSegment(name); got != want || !hasQuery || playlist.Of(name) != playlist.Segment {
+			t.Errorf("%s: %v, want %v", name, got, want)
+		}
+	}
+}
+
+func FuzzParseSegment(f *testing.F) {
+	f.Add("weir_ab_map3.seg17.1.ts")
+	f.Fuzz(func(t *testing.T, name string) {
+		if s, ok := ParseSegment(name); ok && (IsSegment(s.Init) || IsSegment(s.Media) || s.counter > 15) {
+			t.Errorf("%q is made of %v", name, s)
+		}
+	})
+}
+
+func TestNegativeCompositionOffsets(t *testing.T) {
+	var all []media.Frame
+	for dts, pts := range []time.Duration{0, 3, 1, 2, 4} {
+		all = append(all, media.Frame{DTS: time.Duration(dts) * time.Second, PTS: pts * time.Second})
+	}
+	prepareFrames(new(media.VideoTrack(media.H264)), all)
+	for i, f := range all {
+		if f.DTS > f.PTS || i > 0 && f.DTS <= all[i-1].DTS {
+			t.Errorf("frame %d has DTS %v and PTS %v", i, f.DTS, f.PTS)
+		}
+	}
+}
