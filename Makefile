@@ -91,7 +91,7 @@ TAGGED_TESTS = $(shell grep -hoE '^func (Test|Fuzz)\w+' $(TAGGED_FILES) | cut -c
 # select has the arguments of go test for the tests with a tag; see deploy/tagged.sh.
 select = -run "$$(deploy/tagged.sh tests $(1))" $$(deploy/tagged.sh packages $(1))
 # CORE are the packages whose goroutines share the most state.
-CORE := ./cache ./cache/store ./admission ./passthrough $(addprefix ./proxy/,server/front server/front/internal/h2 server/cluster sys/tcp) \
+CORE := ./cache ./cache/internal/store ./admission ./passthrough $(addprefix ./proxy/,server/front server/front/internal/h2 server/cluster sys/tcp) \
         ./splitter/internal/media/flow $(addprefix ./splitter/internal/,live transport/netio input/publish)
 
 .PHONY: compile

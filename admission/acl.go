@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/admission/addresses"
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 	"weir/proxy/sys/textfile"
 )

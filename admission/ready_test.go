@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/offload"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
 	"weir/proxy/format/playlist"
 	"weir/proxy/monitor/alert"
 )

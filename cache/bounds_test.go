@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/cache/internal/originbody"
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 	"weir/proxy/sys/hashlru"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"weir/cache/internal/sharing"
-	"weir/cache/store"
+	"weir/cache/internal/store"
 )
 
 // staleDetail ends the Cache-Status of a response that is served although stale.

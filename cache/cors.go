@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weir/cache/internal/cors"
+	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
-	"weir/cache/media"
 	"weir/proxy"
 )
 

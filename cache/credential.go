@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"weir/cache/internal/credential"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/policy/verdict"

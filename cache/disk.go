@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"weir/cache/internal/purgelist"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/rules"
-	"weir/cache/store"
 )
 
 // This file loads objects from the disk tier, and unloads them.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/format/cachecontrol"
 )
 

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
-	"weir/cache/store"
 	"weir/proxy"
 )
 

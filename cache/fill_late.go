@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"weir/cache/media"
-	"weir/cache/rules"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/proxy"
 	"weir/proxy/policy/search"
 	"weir/proxy/traffic/uplink"

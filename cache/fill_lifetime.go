@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/format/manifesturi"
 	"weir/proxy/policy/search"

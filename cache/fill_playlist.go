@@ -10,11 +10,11 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/policy/renumber"
 	"weir/proxy/traffic/manifest"
 )

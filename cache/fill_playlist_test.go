@@ -13,7 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/cache/store"
+	"weir/cache/internal/store"
 )
 
 // A response that is a playlist by its Content-Type or first line gets a playlist's lifetime, regardless of its name

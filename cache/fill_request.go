@@ -7,10 +7,10 @@ import (
 
 	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/search"

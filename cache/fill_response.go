@@ -16,12 +16,12 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/popularity"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/protocol/forward"

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/cache/internal/rules"
 	"weir/cache/purge"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

@@ -5,11 +5,11 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/protocol/forward"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/rules"
-	"weir/cache/store"
 	"weir/proxy/proxytest"
 )
 

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/store"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

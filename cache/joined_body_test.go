@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // servePartial responds with 206 and at most 1,000,000 bytes of body, as many small video servers do. Requests without

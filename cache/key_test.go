@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/cache/purge"
 	"weir/proxy/format/playlist"
 )

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/traffic/manifest"
 )
 

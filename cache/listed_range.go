@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 )
 
 // The segments of a live stream may be byte ranges of one growing file. Its validators change with every write, so its

@@ -8,10 +8,10 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/cache/purge"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/traffic/manifest"

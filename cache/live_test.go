@@ -14,9 +14,9 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zapcore"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/store"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 )

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 )

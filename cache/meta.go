@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/popularity"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
-	"weir/cache/store"
 )
 
 // objectMetadata is the immutable metadata of an object; a 304 produces a new one. The disk tier stores it as JSON, so

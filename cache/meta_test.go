@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 )
 
 // fillValue sets every field of v to a nonzero value.

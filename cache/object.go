@@ -5,10 +5,10 @@ import (
 	"net/netip"
 	"sync/atomic"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/store"
 	"weir/proxy/monitor/outcome"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"weir/cache/internal/purgelist"
+	"weir/cache/internal/store"
 	"weir/cache/purge"
-	"weir/cache/store"
 	"weir/proxy/proxytest"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/rules"
 )
 
 // An origin checks a link when a request begins. Slices turn one request into several, so a link that expires would cut

@@ -6,10 +6,10 @@ import (
 	"strconv"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/traffic/httprule"
 	"weir/proxy/traffic/manifest"

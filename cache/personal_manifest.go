@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/cache/rules"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/forward"

@@ -12,7 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/cache/media"
+	"weir/cache/internal/media"
 )
 
 // A player is a way to request media.

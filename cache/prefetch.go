@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/prefetch"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/traffic/uplink"

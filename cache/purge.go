@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/purgelist"
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/cache/purge"
-	"weir/cache/store"
 	"weir/proxy/optional"
 )
 

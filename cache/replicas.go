@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/cache/internal/originbody"
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/policy/search"
 )

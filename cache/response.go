@@ -10,8 +10,8 @@ import (
 
 	"weir/cache/internal/cors"
 	"weir/cache/internal/originbody"
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/optional"

@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"time"
 
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/proxy/format/playlist"
 )
 

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"weir/cache/internal/live"
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 )
 
 // A responseBodyPlan describes which bytes of an object a response carries.

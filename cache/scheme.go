@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/optional"
 )

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cache/store"
+	"weir/cache/internal/store"
 )
 
 // A storage combines the object table with the RAM and disk tiers, and is their store.CacheCallbacks. It knows nothing

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
-	"weir/cache/media"
+	"weir/cache/internal/media"
 )
 
 // A restartingOrigin has two versions of a playlist, whose segments have the same names. Each segment's body states the

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/cache/internal/store"
 	"weir/cache/keys"
-	"weir/cache/store"
 )
 
 // findByPath returns all objects with the same canonical path, after any sequence of insertions and removals.

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/cache/internal/originbody"
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/rules"
 	"weir/proxy/policy/verdict"
 )
 

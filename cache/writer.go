@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"weir/cache/internal/originbody"
-	"weir/cache/store"
+	"weir/cache/internal/store"
 )
 
 // A bodyWriter writes an object's body to a viewer, with a deadline for each write.

@@ -35,7 +35,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/passthrough/failover"
+	"weir/passthrough/internal/failover"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/protocol/forward"

@@ -22,7 +22,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 )
 

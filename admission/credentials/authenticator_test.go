@@ -13,7 +13,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

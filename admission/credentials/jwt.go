@@ -11,7 +11,7 @@ import (
 	"github.com/golang-jwt/jwt/v5"
 	"go.uber.org/zap"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 )
 

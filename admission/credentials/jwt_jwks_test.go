@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

@@ -9,7 +9,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 )
 

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/crypto/argon2"
 	"golang.org/x/crypto/bcrypt"
 
-	"weir/admission/reload"
+	"weir/admission/internal/reload"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/passthrough/failover"
 	"weir/passthrough/internal/catalog"
+	"weir/passthrough/internal/failover"
 	"weir/proxy"
 	"weir/proxy/traffic/manifest"
 )

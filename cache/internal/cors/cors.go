@@ -15,8 +15,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/cache/media"
-	"weir/cache/rules"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/protocol/forward"

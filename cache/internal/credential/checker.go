@@ -24,8 +24,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
-	"weir/cache/rules"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/search"
 	"weir/proxy/policy/verdict"

@@ -8,8 +8,8 @@ import (
 	"strings"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/policy/search"
 )
 

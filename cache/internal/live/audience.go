@@ -8,9 +8,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"weir/cache/internal/media"
 	"weir/cache/internal/popularity"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/format/playlist"
 )
 

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/format/playlist"
 )
 

@@ -5,7 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/policy/search"
 	"weir/proxy/sys/hashlru"
 	"weir/proxy/traffic/manifest"

@@ -11,8 +11,8 @@ import (
 	"strconv"
 	"strings"
 
-	"weir/cache/rules"
-	"weir/cache/store"
+	"weir/cache/internal/rules"
+	"weir/cache/internal/store"
 	"weir/proxy/protocol/forward"
 )
 

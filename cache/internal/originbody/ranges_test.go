@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // For a proxied request, an unrequested 206 is streamed without buffering, and a truncated part gives an error instead

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/format/playlist"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"weir/cache/internal/live"
+	"weir/cache/internal/media"
 	"weir/cache/keys"
-	"weir/cache/media"
 	"weir/proxy/sys/hashlru"
 	"weir/proxy/traffic/uplink"
 )

@@ -3,7 +3,7 @@ package prefetch
 import (
 	"time"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // Segments that are byte ranges follow each other in their file. The next ones are therefore found without the file's

@@ -8,9 +8,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/store"
 	"weir/cache/keys"
 	"weir/cache/purge"
-	"weir/cache/store"
 	"weir/proxy/proxytest"
 )
 

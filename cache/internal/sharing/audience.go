@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/cache/media"
-	"weir/cache/rules"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/policy/search"
 	"weir/proxy/traffic/httprule"

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"weir/cache/media"
-	"weir/cache/rules"
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/proxy/traffic/httprule"
 )
 

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/policy/search"
 )

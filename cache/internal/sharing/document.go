@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/cache/media"
+	"weir/cache/internal/media"
 )
 
 // A document is anything but media: a page, an API's response, another download or a key. Its fills neither use a

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/traffic/httprule"
 )

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/format/playlist"
 	"weir/proxy/policy/search"
 	"weir/proxy/traffic/manifest"

@@ -13,9 +13,9 @@ import (
 
 	"golang.org/x/time/rate"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy/policy/search"
 	"weir/proxy/sys/hashlru"
 	"weir/proxy/sys/moment"

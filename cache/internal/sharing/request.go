@@ -24,9 +24,9 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/media"
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/media"
-	"weir/cache/rules"
 	"weir/proxy"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/traffic/httprule"

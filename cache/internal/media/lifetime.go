@@ -3,7 +3,7 @@ package media
 import (
 	"time"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // Lifetimes of media responses. They apply if the origin gives none (for live playlists, see RFC 8216bis, appendix

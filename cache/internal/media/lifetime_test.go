@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // explicitTTL returns the verdict for a response with an explicit lifetime.

@@ -3,8 +3,8 @@ package media
 import (
 	"slices"
 
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/rules"
 	"weir/proxy/format/playlist"
 )
 

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/rules"
 	"weir/cache/keys"
-	"weir/cache/rules"
 	"weir/proxy/format/playlist"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"weir/cache/rules"
+	"weir/cache/internal/rules"
 )
 
 // The edge sets the CORS headers of media responses itself, and allows all origins. Passing on the origin server's
