@@ -81,10 +81,10 @@ var floorPlan = []layer{
 	{"passthrough/...", base + "passthrough/*"},
 	{"admission/...", base + "admission/*"},
 
-	{"cmd/weir/answer cmd/weir/internal/cli cmd/weir/internal/rtcclient", base},
-	{"cmd/weir/load", base + "cmd/weir/answer cmd/weir/internal/rtcclient"},
-	{"cmd/weir/internal/service", base + services + "cmd/weir/internal/cli"},
-	{"cmd/weir/weircmd", "proxy cmd/weir/internal/cmdline"},
+	{"cmd/weir/answer cmd/weir/internal/cli cmd/weir/internal/command/load/rtcclient", base},
+	{"cmd/weir/internal/command/load", base + "cmd/weir/answer cmd/weir/internal/command/load/rtcclient"},
+	{"cmd/weir/internal/node/service", base + services + "cmd/weir/internal/cli"},
+	{"cmd/weir/weircmd", "proxy cmd/weir/internal/command/cmdline"},
 	{"cmd/weir/...", base + services + modeTrees + "cmd/weir/*"},
 	{"deploy/... proxy/proxytest/searchtest proxy/traffic/httprule/bench", ""}, // only tests
 }

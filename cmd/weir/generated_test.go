@@ -16,10 +16,10 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/cmdline"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/agent"
+	"weir/cmd/weir/internal/command/cmdline"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	sidecar "weir/passthrough/agent"
 	"weir/proxy"

@@ -12,9 +12,9 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/agent"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/cmdline"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/agent"
+	"weir/cmd/weir/internal/command/cmdline"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )

@@ -4,7 +4,7 @@ package weircmd
 import (
 	"os"
 
-	"weir/cmd/weir/internal/cmdline"
+	"weir/cmd/weir/internal/command/cmdline"
 	"weir/proxy"
 )
 

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/origintest"

@@ -24,9 +24,9 @@ import (
 	"github.com/getkin/kin-openapi/openapi3"
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/api"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/monitor/event"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"

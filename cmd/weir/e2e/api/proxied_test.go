@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 )

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/monitor/event"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"

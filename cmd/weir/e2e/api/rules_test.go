@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/cmd/weir/internal/api"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/origintest"

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/cmd/weir/internal/api"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/origintest"
 )

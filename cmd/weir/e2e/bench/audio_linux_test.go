@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 )

@@ -20,8 +20,8 @@ import (
 	"testing"
 	"time"
 
+	"weir/cmd/weir/internal/command/tools"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/tools"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/splitter/splittertest"

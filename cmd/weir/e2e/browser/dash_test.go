@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"weir/admission"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"

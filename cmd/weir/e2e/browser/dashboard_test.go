@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"

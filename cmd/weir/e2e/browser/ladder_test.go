@@ -23,7 +23,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/origintest"

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/format/rtp"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"testing"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/proxytest"
 )

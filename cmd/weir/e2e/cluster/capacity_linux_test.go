@@ -10,9 +10,9 @@ import (
 	"sync"
 	"testing"
 
-	"weir/cmd/weir/internal/agent"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/agent"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
-	"weir/cmd/weir/internal/api"
 	"weir/cmd/weir/internal/harness"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/origintest"

@@ -15,8 +15,8 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/api"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
+	"weir/cmd/weir/internal/node/api"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/cluster"
 )

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"

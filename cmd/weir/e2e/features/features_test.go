@@ -14,8 +14,8 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/proxytest"
 )
 

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"testing"
 
+	"weir/cmd/weir/internal/command/load"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/load"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"

@@ -20,7 +20,7 @@ import (
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
 
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"

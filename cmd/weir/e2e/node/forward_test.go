@@ -22,8 +22,8 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/amf0"
 	"github.com/bluenviron/gortmplib/pkg/message"
 
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/proxytest"
 )
 

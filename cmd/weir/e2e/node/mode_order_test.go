@@ -19,7 +19,7 @@ import (
 
 	"weir/admission"
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy/proxytest"
 )
 

@@ -28,10 +28,10 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"weir/admission"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
+	"weir/cmd/weir/internal/command/load"
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
-	"weir/cmd/weir/load"
 	"weir/proxy"
 	"weir/proxy/format/dtlssrtp"
 	"weir/proxy/format/rtp"

@@ -17,8 +17,8 @@ import (
 	"sync"
 	"time"
 
+	"weir/cmd/weir/internal/command/load/rtcclient"
 	"weir/cmd/weir/internal/harness"
-	"weir/cmd/weir/internal/rtcclient"
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/protocol/rtspclient"

@@ -11,7 +11,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/cache"
-	"weir/cmd/weir/internal/edge"
+	"weir/cmd/weir/internal/command/edge"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
