@@ -141,10 +141,11 @@ build/kube/pause: deploy/kube/fetch.sh
 lint packager: export GOGC := 400
 
 .PHONY: lint
-lint: ## run gofmt, vet and staticcheck, and type-check for macOS, Windows and 32-bit ARM
+lint: ## run gofmt, vet, staticcheck and deadcode, and type-check for macOS, Windows and 32-bit ARM
 	@files=$$(gofmt -l $(filter-out build/ dist/,$(wildcard */))); test -z "$$files" || { echo "not gofmt'ed:"; echo "$$files"; exit 1; }
-	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... # the binary's hash keys its cache, so omit the commit
+	@$(GO) build -C deploy/lint -buildvcs=false -o ../../build/ ./... tool # the hash keys its cache, so omit the commit
 	build/lint -tags e2e ./...
+	@dead=$$(GOGC=100 build/deadcode -test -tags e2e ./...) && test -z "$$dead" || { echo "$$dead"; exit 1; }
 	@for module in lint package image; do (cd deploy/$$module && ../../build/lint ./...) || exit 1; done
 	build/systems
 
@@ -220,7 +221,7 @@ bench-http: ## compare CPU per HTTP request with nginx and HAProxy; needs wrk an
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkHTTP$$' -benchtime 1x ./cmd/weir/e2e/bench
 
 .PHONY: bench-audience
-bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit, HTTP2_SERVER=weir
+bench-audience: ## compare CPU and memory per paced HLS viewer with nginx, in 90 s per row; ROWS='live-.*|memory-tls', OLD=commit, HTTP2_SERVER=go
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkAudience$$/^($(or $(ROWS),.*))$$' -benchtime 1x -timeout 60m ./cmd/weir/e2e/bench \
 		-args $(if $(OLD),-old $(OLD)) $(if $(HTTP2_SERVER),-http2-server $(HTTP2_SERVER))
 
@@ -242,6 +243,6 @@ bench-live: programs ## compare CPU, memory and delay of live streams with nginx
 		-args $(if $(OLD),-old $(OLD)) $(if $(MEDIAMTX),-mediamtx $(abspath $(MEDIAMTX)))
 
 .PHONY: bench-fleet
-bench-fleet: ## measure stalls when one of three edges behind HAProxy fails; needs root, and four minutes; EVENTS=origins,kill,freeze,unplug, RUNS=3, WEIR=/path[,/path,/path]
+bench-fleet: ## measure stalls when one of three edges behind HAProxy fails, or one of two packagers; needs root, and 12 minutes; EVENTS=origins,kill,freeze,unplug,packagers,show[/kill], RUNS=3, WEIR=/path[,/path,/path]
 	$(GO) test -tags e2e -run '^$$' -bench '^BenchmarkFleetOutage$$' -benchtime 1x -timeout 60m ./cmd/weir/e2e/bench \
 		-args $(if $(WEIR),-weir $(WEIR)) $(if $(EVENTS),-events $(EVENTS)) $(if $(RUNS),-runs $(RUNS))

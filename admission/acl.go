@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"net/http"
 	"net/netip"
-	"path"
 	"slices"
 	"strings"
 	"sync"
@@ -75,24 +73,6 @@ func (l *acl) allowsPublisher(v *proxy.Viewer) bool {
 	}
 	isListed := func(a netip.Addr) bool { return l.publishers.contains(a.Unmap()) }
 	return isListed(v.Addr.Addr()) && (v.Otherwise == nil || isListed(*v.Otherwise))
-}
-
-// isPublishing reports whether v publishes here, or through this edge at an HTTP origin: as an Icecast source, with
-// WHIP, or by uploading segments. If viewers need credentials, the other write methods take the permission to publish
-// too. A POST may be a viewer's, for WHEP, a DRM license or analytics.
-func isPublishing(v *proxy.Viewer, hasCredentials bool) bool {
-	if v.Publish || v.Protocol != "http" {
-		return v.Publish
-	}
-	switch v.Method {
-	case http.MethodGet, http.MethodHead, http.MethodOptions:
-		return false
-	case http.MethodPost:
-		return strings.EqualFold(path.Base(v.Path), "whip")
-	case http.MethodPut, "SOURCE":
-		return true
-	}
-	return hasCredentials
 }
 
 // run reloads the list files when they change, until ctx is done.
@@ -166,14 +146,20 @@ func (s prefixSet) len() int {
 	return n
 }
 
-// parsePrefixFile parses one prefix or address per line, skipping blank lines and # comments. An empty list is valid.
+// parsePrefixFile parses one prefix or address per line, skipping blank lines and the comments after # or ;. An empty
+// list is valid.
 func parsePrefixFile(text []byte) (*bart.Lite, error) {
 	t, n := &bart.Lite{}, 0
 	for line := range strings.Lines(string(textfile.Clean(text))) {
 		n++
 		line, _, _ = strings.Cut(line, "#")
+		line, comment, _ := strings.Cut(line, ";")
 		if line = strings.TrimSpace(line); line == "" {
 			continue
+		}
+		next, _, _ := strings.Cut(comment, ";")
+		if _, err := parsePrefix(strings.TrimSpace(next)); err == nil {
+			return nil, fmt.Errorf("line %d: an address follows the ; of a comment; write one per line", n)
 		}
 		p, err := parsePrefix(line)
 		if err != nil {

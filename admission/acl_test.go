@@ -354,3 +354,13 @@ func TestPublishFrom(t *testing.T) {
 		t.Errorf("with an empty list: %q", got)
 	}
 }
+
+func TestAddressListWithSemicolons(t *testing.T) {
+	list, err := parsePrefixFile([]byte("; Spamhaus DROP List\n192.0.2.0/24 ; SBL1\n198.51.100.1;\n"))
+	if err != nil || list.Size() != 2 {
+		t.Errorf("got %v, %v", list, err)
+	}
+	if _, err := parsePrefixFile([]byte("192.0.2.1; 192.0.2.2\n")); err == nil {
+		t.Error("the second address of a line is lost")
+	}
+}

@@ -54,6 +54,14 @@ func (g *Gate) ManualBans() map[netip.Prefix]time.Time {
 	return bans
 }
 
+// ManualBan returns the expiry time of the manual ban of exactly this prefix.
+func (g *Gate) ManualBan(p netip.Prefix) (until time.Time, ok bool) {
+	if b, ok := g.manualBans.current().Get(p); ok {
+		return b.until, true
+	}
+	return time.Time{}, false
+}
+
 // UpdateBans bans each prefix until its time, and disconnects its viewers. A time that has passed lifts the manual ban.
 func (g *Gate) UpdateBans(bans map[netip.Prefix]time.Time) {
 	g.manualBans.update(bans, time.Now())

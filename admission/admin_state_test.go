@@ -68,7 +68,7 @@ func TestConnectedViewers(t *testing.T) {
 	}
 	for query, want := range map[string]string{"": `"total":3`, "?connected=true": `"total":2`} {
 		w := httptest.NewRecorder()
-		g.Admin().ServeHTTP(w, httptest.NewRequest("GET", "/viewers"+query, nil))
+		g.Routes(g).ServeHTTP(w, httptest.NewRequest("GET", "/viewers"+query, nil))
 		if !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%q: %s, want %s", query, w.Body, want)
 		}

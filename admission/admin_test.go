@@ -14,7 +14,7 @@ import (
 // adminChecker returns a function that sends an admin API request to g, and checks the status code and a substring of
 // the body.
 func adminChecker(t *testing.T, g *Gate) func(method, target string, code int, want string) {
-	api := g.Admin()
+	api := g.Routes(g)
 	return func(method, target string, code int, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()
@@ -80,7 +80,7 @@ func TestAdminListIsBounded(t *testing.T) {
 		"/bans": defaultListLimit, "/bans?limit=7": 7, "/bans?limit=10000": maxListLimit,
 	} {
 		w := httptest.NewRecorder()
-		g.Admin().ServeHTTP(w, httptest.NewRequest("GET", target, nil))
+		g.Routes(g).ServeHTTP(w, httptest.NewRequest("GET", target, nil))
 		if n := strings.Count(w.Body.String(), `"address"`); n != want {
 			t.Errorf("%s lists %d, want %d", target, n, want)
 		}
@@ -90,7 +90,6 @@ func TestAdminListIsBounded(t *testing.T) {
 
 func TestAdminBansInvalidRequests(t *testing.T) {
 	f := adminChecker(t, newTestGate(t)) // automatic bans are off
-	f("GET", "/", 200, "bans")
 	f("GET", "/bans", 200, `{"bans":[],"more":false}`)
 	f("DELETE", "/bans/192.0.2.1", 404, "not banned")
 	for _, limit := range []string{"0", "-1", "10001", "x"} {

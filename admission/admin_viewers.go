@@ -2,26 +2,32 @@ package admission
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"go.uber.org/zap"
 
-	"weir/admission/addresses"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
+	"weir/proxy/format/problem"
 	"weir/proxy/monitor/alert"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/httprule"
 )
 
+// The durations of an operator's orders that state none.
 const (
-	defaultBanDuration  = 24 * time.Hour
-	defaultKickDuration = time.Minute
+	DefaultBanDuration  = 24 * time.Hour
+	DefaultKickDuration = time.Minute
 )
 
 var (
@@ -29,127 +35,99 @@ var (
 	errDraining = alert.Drain.Wrap(errors.New("draining, set through the admin API"))
 )
 
-// routeViewers registers the admin routes that list and disconnect viewers. Durations are written as 90s or 24h.
-//
-//	GET /viewers         ?limit=N&address=PREFIX&user=NAME&path=PATH&before=ID: {"viewers": […], "total", "more"}
-//	DELETE /viewers/ID   disconnects a viewer and blocks it from that stream for ?for=1m: {"expelled": {…}}
-//	PUT /blocks          ?address=IP&user=NAME&path=STREAM&for=1m: extends a kick on another edge to this one
-//	PUT /bans/ADDR       bans an address or prefix for ?for=24h and disconnects its viewers: {"banned", "until"}
-//	GET /streams         ?limit=N: {"streams": […], "total": N, "more": …}
-//	GET /drain           {"draining": …}
-//	PUT, DELETE /drain   starts or stops failing the readiness check
-//
-// Viewers are listed newest first, and streams by their number of viewers. ?connected=true leaves out the HTTP viewers
-// that are between two requests, and ?publishers=false the slots of publishers. ?token_id selects by token.
-func (g *Gate) routeViewers(mux *http.ServeMux) {
-	mux.HandleFunc("GET /viewers", g.listViewers)
-	mux.HandleFunc("DELETE /viewers/{id}", g.kickViewer)
-	mux.HandleFunc("PUT /blocks", g.blockViewer)
-	mux.HandleFunc("PUT /bans/{addr...}", g.addBan)
-	mux.HandleFunc("GET /streams", g.listStreams)
-	mux.HandleFunc("GET /drain", g.getDrain)
-	mux.HandleFunc("PUT /drain", g.setDrain)
-	mux.HandleFunc("DELETE /drain", g.setDrain)
+// A ViewerList is a page of one edge's viewers, newest first.
+type ViewerList struct {
+	Viewers []ViewerStatus `json:"viewers"`
+	Total   int            `json:"total"`
+	More    bool           `json:"more"`
 }
 
-func (g *Gate) listViewers(w http.ResponseWriter, r *http.Request) {
-	limit, err := parseLimit(r)
-	q := r.URL.Query()
-	want := viewerFilter{
+// ListViewers implements Operator.
+func (g *Gate) ListViewers(_ context.Context, query url.Values) (list ViewerList, err error) {
+	limit, err := ParseLimit(query)
+	if err != nil {
+		return list, err
+	}
+	want, err := parseViewerFilter(query)
+	if err != nil {
+		return list, badRequest("%v", err)
+	}
+	list.Viewers, list.Total, list.More = g.slots.list(want, limit)
+	return list, nil
+}
+
+func parseViewerFilter(q url.Values) (want viewerFilter, err error) {
+	want = viewerFilter{
 		user: q.Get("user"), tokenID: q.Get("token_id"),
+		pathText: strings.ToLower(q.Get("path_contains")), userText: strings.ToLower(q.Get("user_contains")),
 		isConnected: q.Get("connected") == "true", omitsPublishers: q.Get("publishers") == "false",
 	}
-	if a := q.Get("address"); a != "" && err == nil {
-		if want.prefix, err = parsePrefix(a); err != nil {
-			err = fmt.Errorf("%.60q is not an IP address or prefix", a)
+	if a := q.Get("address"); a != "" {
+		want.prefix, err = parsePrefix(a)
+		if err != nil {
+			return want, fmt.Errorf("%.60q is not an IP address or prefix", a)
 		}
 	}
-	if p := q.Get("path"); p != "" && err == nil {
+	if p := q.Get("path"); p != "" {
 		want.path, err = proxy.CleanPath(p)
-	}
-	if id := q.Get("before"); id != "" && err == nil {
-		if want.before, err = strconv.ParseUint(id, 36, 64); err != nil {
-			err = fmt.Errorf("%.60q is not the ID of a viewer", id)
+		if err != nil {
+			return want, err
 		}
 	}
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
+	if id := q.Get("before"); id != "" {
+		want.before, err = strconv.ParseUint(id, 36, 64)
+		if err != nil {
+			return want, fmt.Errorf("%.60q is not the ID of a viewer", id)
+		}
 	}
-	list, total, more := g.slots.list(want, limit)
-	writeJSON(w, struct {
-		Viewers []viewerStatus `json:"viewers"`
-		Total   int            `json:"total"`
-		More    bool           `json:"more"`
-	}{list, total, more})
+	return want, nil
 }
 
-func (g *Gate) kickViewer(w http.ResponseWriter, r *http.Request) {
-	d, err := parseForDuration(r, defaultKickDuration)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	viewer, served, ok := g.slots.kick(r.PathValue("id"), time.Now().Add(d))
+// Kick implements Operator. It fails only if there is no such viewer.
+func (g *Gate) Kick(_ context.Context, id string, d time.Duration) (ViewerStatus, error) {
+	viewer, served, ok := g.slots.kick(id, time.Now().Add(d))
 	if !ok {
-		http.Error(w, "no such viewer; it may have disconnected", http.StatusNotFound)
-		return
+		return viewer, problem.New(http.StatusNotFound, "no such viewer; it may have disconnected")
 	}
 	for _, s := range served {
 		s.End()
 	}
 	g.log.Info("viewer disconnected by an operator", zap.String("address", viewer.Address),
 		zap.String("user", viewer.User), zap.String("path", viewer.Path), zap.Duration("for", d))
-	writeJSON(w, map[string]viewerStatus{"expelled": viewer})
+	return viewer, nil
 }
 
-func (g *Gate) blockViewer(w http.ResponseWriter, r *http.Request) {
-	q := r.URL.Query()
-	client, err := parseBanClient(q.Get("address"))
-	d, errFor := parseForDuration(r, defaultKickDuration)
-	if err = cmp.Or(err, errFor); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
+// Block implements Operator.
+func (g *Gate) Block(_ context.Context, v ViewerStatus, d time.Duration) error {
+	client, err := parseBanClient(v.Address)
+	if err != nil {
+		return badRequest("%v", err)
 	}
-	key := httpSlotKey{addr: client, subject: q.Get("user"), stream: q.Get("path")}
+	key := httpSlotKey{addr: client, subject: v.User, stream: v.Path}
 	for _, s := range g.slots.block(key, time.Now().Add(d)) {
 		s.End()
 	}
-	w.WriteHeader(http.StatusNoContent)
+	return nil
 }
 
-func (g *Gate) addBan(w http.ResponseWriter, r *http.Request) {
-	p, err := addresses.ParseBan(r.PathValue("addr"))
-	d, errFor := parseForDuration(r, defaultBanDuration)
-	if err = cmp.Or(err, errFor); err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
-	if p.IsSingleIP() && g.manualBans.exempt.contains(p.Addr()) {
-		http.Error(w, formatPrefix(p)+" is an edge or a trusted proxy, and cannot be banned", http.StatusConflict)
-		return
-	}
-	now := time.Now()
-	if err := g.manualBans.add(p, d, now); err != nil {
-		http.Error(w, err.Error(), http.StatusConflict)
-		return
-	}
-	g.log.Info("address banned by an operator", zap.Stringer("address", p), zap.Duration("for", d))
-	g.recheckViewers()
-	writeJSON(w, map[string]string{"banned": formatPrefix(p), "until": now.Add(d).Format(time.RFC3339Nano)})
+// A BlockList is one edge's blocks.
+type BlockList struct {
+	Blocks []BlockStatus `json:"blocks"`
 }
 
-// parseForDuration returns the ?for parameter of a request, or otherwise if it is absent.
-func parseForDuration(r *http.Request, otherwise time.Duration) (time.Duration, error) {
-	s := r.URL.Query().Get("for")
-	if s == "" {
-		return otherwise, nil
+// ListBlocks returns the viewers that are blocked after a kick.
+func (g *Gate) ListBlocks() BlockList {
+	all := []BlockStatus{}
+	for _, b := range g.Blocks() {
+		all = append(all, BlockStatus{formatClient(b.Client), b.User, httprule.RedactTokens(b.Stream), b.Until})
 	}
-	d, err := time.ParseDuration(s)
-	if err != nil || d < time.Second || d > maxManualBanDuration {
-		return 0, fmt.Errorf("for=%.60q is not a duration from 1s to %v", s, maxManualBanDuration)
-	}
-	return d, nil
+	return BlockList{all}
+}
+
+// LiftBlocks ends the blocks of all viewers in a prefix.
+func (g *Gate) LiftBlocks(p netip.Prefix) {
+	g.slots.unblock(p)
+	g.log.Info("blocks lifted", zap.Stringer("address", p))
 }
 
 // A streamStatus is a stream with viewers, as listed by the admin API.
@@ -159,21 +137,29 @@ type streamStatus struct {
 	Rate    proxy.BitRate `json:"viewer_bits_per_second,omitempty"` // measured bitrate per viewer
 }
 
-func (g *Gate) listStreams(w http.ResponseWriter, r *http.Request) {
-	limit, err := parseLimit(r)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusBadRequest)
-		return
-	}
+// A streamList is the response of GET /streams.
+type streamList struct {
+	Streams []streamStatus `json:"streams"`
+	Total   int            `json:"total"`
+	More    bool           `json:"more"`
+}
+
+func (g *Gate) listStreams(limit int) streamList {
 	all := g.slots.streamStatuses()
 	slices.SortFunc(all, func(a, b streamStatus) int {
 		return cmp.Or(b.Viewers-a.Viewers, cmp.Compare(a.Path, b.Path))
 	})
-	writeJSON(w, struct {
-		Streams []streamStatus `json:"streams"`
-		Total   int            `json:"total"`
-		More    bool           `json:"more"`
-	}{all[:min(limit, len(all))], len(all), len(all) > limit})
+	return streamList{all[:min(limit, len(all))], len(all), len(all) > limit}
+}
+
+// TotalAudience returns the number of this edge's viewers, without publishers, and the bitrate to all of them.
+func (g *Gate) TotalAudience() (viewers int, egress proxy.BitRate) {
+	s := g.slots.status()
+	viewers = s.Viewers - s.Publishers
+	if viewers+s.Guests == 0 {
+		return 0, 0 // the moving averages never quite reach 0
+	}
+	return viewers, s.Sent + s.Downloads
 }
 
 // CountViewers returns the number of this edge's viewers at or below a canonical path.
@@ -206,7 +192,7 @@ type Audience struct {
 	MaxEgress  proxy.BitRate              // to one viewer
 	Deliveries [proxy.CacheHit + 1]uint64 // the responses of HTTP origins, by proxy.Delivery
 
-	CachedBytes, FilledBytes int64 // see stream.CacheMeter
+	CachedBytes, FilledBytes int64 // see proxy.Ticket.CountCached
 }
 
 // Declaration returns what the manifests of a cached or relayed HTTP stream declare.
@@ -262,24 +248,18 @@ func (st *viewerSlotTable) streamStatuses() []streamStatus {
 	defer st.mu.Unlock()
 	all := make([]streamStatus, 0, len(st.streams))
 	for path, s := range st.streams {
-		all = append(all, streamStatus{path, s.viewers, s.rate})
+		all = append(all, streamStatus{httprule.RedactTokens(path), s.viewers, s.rate})
 	}
 	return all
 }
 
-// setDrain starts or stops failing the readiness check. New viewers that cannot be redirected are still admitted while
+// SetDrain starts or stops failing the readiness check. New viewers that cannot be redirected are still admitted while
 // the node drains, because refusing them would only cause a playback error.
-func (g *Gate) setDrain(w http.ResponseWriter, r *http.Request) {
-	on := r.Method == http.MethodPut
+func (g *Gate) SetDrain(on bool) {
 	if g.draining.Swap(on) != on {
 		g.log.Info("drain state changed through the admin API", zap.Bool("draining", on))
 	}
 	g.refreshRoom()
-	g.getDrain(w, r)
-}
-
-func (g *Gate) getDrain(w http.ResponseWriter, _ *http.Request) {
-	writeJSON(w, map[string]bool{"draining": g.draining.Load()})
 }
 
 // IsDraining reports whether an operator has drained the node through the admin API.

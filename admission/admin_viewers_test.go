@@ -2,15 +2,19 @@ package admission
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/admission/addresses"
 	"weir/proxy"
+	"weir/proxy/format/problem"
 	"weir/proxy/proxytest"
 )
 
@@ -18,7 +22,7 @@ import (
 func adminJSON[T any](t *testing.T, g *Gate, method, target string, code int) (answer T) {
 	t.Helper()
 	w := httptest.NewRecorder()
-	g.Admin().ServeHTTP(w, httptest.NewRequest(method, target, nil))
+	g.Routes(g).ServeHTTP(w, httptest.NewRequest(method, target, nil))
 	if w.Code != code {
 		t.Errorf("%s %s = %d %q, want %d", method, target, w.Code, w.Body, code)
 	}
@@ -30,10 +34,12 @@ func adminJSON[T any](t *testing.T, g *Gate, method, target string, code int) (a
 	return answer
 }
 
-type viewerList struct {
-	Viewers []viewerStatus
-	Total   int
-	More    bool
+func mustBan(t *testing.T, g *Gate, address string, d time.Duration) {
+	t.Helper()
+	p, err := addresses.ParseBan(address)
+	proxytest.Must(t, err)
+	_, err = g.Ban(p, d)
+	proxytest.Must(t, err)
 }
 
 // A kicked viewer is disconnected and blocked from that stream for a minute. Other viewers and streams are unaffected.
@@ -47,7 +53,7 @@ func TestKickViewer(t *testing.T) {
 			ticket.Sent(700)
 			g.slots.sample(time.Now())
 			ticket.Sent(50)
-			all := adminJSON[viewerList](t, g, "GET", "/viewers?address=10.0.0.0/30&path=/cam", 200)
+			all := adminJSON[ViewerList](t, g, "GET", "/viewers?address=10.0.0.0/30&path=/cam", 200)
 			if all.Total != 1 || all.Viewers[0].Bytes != 750 || all.Viewers[0].Address != "10.0.0.1" ||
 				all.Viewers[0].Protocol != protocol {
 				t.Fatalf("%s: the list is %+v", protocol, all)
@@ -69,7 +75,7 @@ func TestKickViewer(t *testing.T) {
 			f("/cam/index.m3u8", 1, proxy.Banned)
 			f("/cam/index.m3u8", 2, "")
 			f("/other/index.m3u8", 1, "")
-			time.Sleep(defaultKickDuration)
+			time.Sleep(DefaultKickDuration)
 			f("/cam/index.m3u8", 1, "")
 			time.Sleep(time.Minute)
 			g.slots.sample(time.Now())
@@ -84,7 +90,7 @@ func TestManualBan(t *testing.T) {
 		defer startGate(g)()
 		s, ticket := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
 		other, _ := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 9))
-		adminJSON[any](t, g, "PUT", "/bans/10.0.0.0/29?for=1h", 200)
+		mustBan(t, g, "10.0.0.0/29", time.Hour)
 		if s.ends.Load() == 0 || other.ends.Load() != 0 {
 			t.Errorf("banned viewer disconnected %d times, other viewer %d times", s.ends.Load(), other.ends.Load())
 		}
@@ -96,14 +102,14 @@ func TestManualBan(t *testing.T) {
 			wantReason(t, "check", g.Check(t.Context(), proxytest.NewViewer("http", "/cam", 2)), want)
 		}
 		f(proxy.Banned)
-		if b := adminJSON[struct{ Bans []banStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 ||
+		if b := adminJSON[struct{ Bans []BanStatus }](t, g, "GET", "/bans", 200).Bans; len(b) != 1 ||
 			b[0].Address != "10.0.0.0/29" || b[0].By != "operator" {
 			t.Errorf("the list is %+v", b)
 		}
 		adminJSON[any](t, g, "DELETE", "/bans/10.0.0.2", 404)
 		adminJSON[any](t, g, "DELETE", "/bans/10.0.0.0/29", 200)
 		f("")
-		adminJSON[any](t, g, "PUT", "/bans/10.0.0.2?for=1m", 200)
+		mustBan(t, g, "10.0.0.2", time.Minute)
 		f(proxy.Banned)
 		time.Sleep(time.Minute + recheckInterval)
 		f("")
@@ -116,12 +122,10 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 		t.Helper()
 		adminJSON[any](t, g, method, target, code)
 	}
-	f("PUT", "/bans/0.0.0.0/0", 400)
-	f("PUT", "/bans/::ffff:0.0.0.0/96", 400)
-	f("PUT", "/bans/cam.example", 400)
-	f("PUT", "/bans/10.0.0.1?for=0s", 400)
-	f("PUT", "/bans/10.0.0.1?for=long", 400)
-	f("PUT", "/bans/192.0.2.1", 409) // an edge cannot be banned
+	_, err := g.Ban(netip.MustParsePrefix("192.0.2.1/32"), time.Hour)
+	if p, ok := errors.AsType[*problem.Details](err); !ok || p.Status != http.StatusConflict {
+		t.Errorf("the ban of an edge: %v, want 409", err)
+	}
 	f("DELETE", "/viewers/x?for=-1m", 400)
 	f("DELETE", "/viewers/../1", 307)
 	f("GET", "/viewers?limit=100000", 400)
@@ -135,14 +139,14 @@ func TestInvalidAdminRequestsChangeNothing(t *testing.T) {
 // A drained node fails its readiness check, but still admits viewers.
 func TestAdminDrain(t *testing.T) {
 	g := newTestGate(t)
-	adminJSON[any](t, g, "PUT", "/drain", 200)
+	g.SetDrain(true)
 	if err := g.Ready(); err == nil || !g.IsDraining() {
 		t.Errorf("Ready() = %v while it drains", err)
 	}
 	if _, err := g.admit(proxytest.NewViewer("rtsp", "/cam", 1)); err != nil {
 		t.Error(err)
 	}
-	adminJSON[any](t, g, "DELETE", "/drain", 200)
+	g.SetDrain(false)
 	if err := g.Ready(); err != nil || g.IsDraining() {
 		t.Errorf("Ready() = %v after that", err)
 	}
@@ -158,7 +162,7 @@ func TestManyViewersListed(t *testing.T) {
 	}
 	w := httptest.NewRecorder()
 	start := time.Now()
-	g.Admin().ServeHTTP(w, httptest.NewRequest("GET", "/viewers", nil))
+	g.Routes(g).ServeHTTP(w, httptest.NewRequest("GET", "/viewers", nil))
 	took := time.Since(start)
 	start = time.Now()
 	g.recheckViewers()

@@ -12,7 +12,7 @@ import (
 const mbit = proxy.BitRate(1e6)
 
 func TestDeclaredBandwidth(t *testing.T) {
-	g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=200kbit/s")
+	g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.default-bitrate=200kbit/s")
 	take := func(rate proxy.BitRate, want proxy.Reason) proxy.Ticket {
 		t.Helper()
 		ticket, err := g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", 1))
@@ -39,10 +39,10 @@ func TestDeclaredBandwidth(t *testing.T) {
 	take(0, proxy.NoBandwidth) // unknown bitrate: the estimate does not fit
 }
 
-// Viewers of a stream with an unknown bitrate each reserve Options.Assume.
+// Viewers of a stream with an unknown bitrate each reserve Options.DefaultBitrate.
 func TestAssumedBandwidth(t *testing.T) {
 	for _, protocol := range []string{"rtsp", "http"} {
-		g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.assume=2Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=10Mbit/s", "-admission.default-bitrate=2Mbit/s")
 		in := 0
 		for n := range 20 {
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer(protocol, "/a/index.m3u8", n))
@@ -68,7 +68,7 @@ func TestPlaylistBandwidth(t *testing.T) {
 			t.Errorf("after %s: %d reserved, want %d", path, s.Needed, want)
 		}
 	}
-	ask("/movie/main.m3u8", g.o.Assume)
+	ask("/movie/main.m3u8", g.o.DefaultBitrate)
 	g.streams.Add("/movie/main.m3u8", []byte("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=5000000\nhigh/index.m3u8\n"))
 	ask("/movie/high/index.m3u8", 5500000)
 	ask("/movie/high/1.ts", 5500000)

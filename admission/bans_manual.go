@@ -50,16 +50,20 @@ func (b *manualBans) check(a netip.Addr) error {
 func (b *manualBans) add(p netip.Prefix, d time.Duration, now time.Time) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := &bart.Table[*manualBan]{}
-	if old := b.table.Load(); old != nil {
-		t = old.Clone()
-	}
+	t := b.current()
 	if _, known := t.Get(p); !known && t.Size() >= maxManualBans {
 		return errors.New("too many bans; list the addresses in a file for -admission.deny")
 	}
-	t.Insert(p, newManualBan(d, now))
-	b.table.Store(t)
+	b.table.Store(t.InsertPersist(p, newManualBan(d, now)))
 	return nil
+}
+
+// current returns the table, which must not be modified.
+func (b *manualBans) current() *bart.Table[*manualBan] {
+	if t := b.table.Load(); t != nil {
+		return t
+	}
+	return &bart.Table[*manualBan]{}
 }
 
 func newManualBan(d time.Duration, now time.Time) *manualBan {
@@ -73,15 +77,12 @@ func newManualBan(d time.Duration, now time.Time) *manualBan {
 func (b *manualBans) update(bans map[netip.Prefix]time.Time, now time.Time) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	t := &bart.Table[*manualBan]{}
-	if old := b.table.Load(); old != nil {
-		t = old.Clone()
-	}
+	t := b.current()
 	for p, until := range bans {
 		if until.After(now) {
-			t.Insert(p, newManualBan(until.Sub(now), now))
+			t = t.InsertPersist(p, newManualBan(until.Sub(now), now))
 		} else {
-			t.Delete(p)
+			t = t.DeletePersist(p)
 		}
 	}
 	if t.Size() == 0 {
@@ -129,7 +130,7 @@ func (b *manualBans) deleteFunc(match func(netip.Prefix, *manualBan) bool) int {
 }
 
 // list returns up to limit bans, sorted by address, and reports whether there are more.
-func (b *manualBans) list(limit int, now time.Time) (list []banStatus, more bool) {
+func (b *manualBans) list(limit int, now time.Time) (list []BanStatus, more bool) {
 	t := b.table.Load()
 	if t == nil {
 		return nil, false
@@ -138,7 +139,7 @@ func (b *manualBans) list(limit int, now time.Time) (list []banStatus, more bool
 		if len(list) == limit {
 			return list, true
 		}
-		list = append(list, banStatus{Address: formatPrefix(p), Left: o.until.Sub(now).Seconds(), By: "operator"})
+		list = append(list, BanStatus{Address: formatPrefix(p), Left: o.until.Sub(now).Seconds(), By: "operator"})
 	}
 	return list, false
 }

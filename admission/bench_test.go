@@ -10,7 +10,7 @@ import (
 
 // BenchmarkExistingSlot measures the admission cost of a segment request from a viewer that holds a slot.
 func BenchmarkExistingSlot(b *testing.B) {
-	g := newTestGate(b, "-admission.viewers=1000", "-admission.per-client=10", "-admission.bandwidth=10Gbit/s",
+	g := newTestGate(b, "-admission.max-viewers=1000", "-admission.per-client=10", "-admission.bandwidth=10Gbit/s",
 		"-admission.rate=100000")
 	v := proxytest.NewViewer("http", "/cam/1.ts", 1)
 	b.ReportAllocs()
@@ -26,8 +26,8 @@ func BenchmarkExistingSlot(b *testing.B) {
 
 // BenchmarkAdmit measures taking and freeing an RTSP slot, with all limits set and 10,000 other viewers.
 func BenchmarkAdmit(b *testing.B) {
-	g := newTestGate(b, "-admission.viewers=100000", "-admission.per-client=100", "-admission.per-stream=100000",
-		"-admission.per-subject=100",
+	g := newTestGate(b, "-admission.max-viewers=100000", "-admission.per-client=100", "-admission.per-stream=100000",
+		"-admission.per-user=100",
 		"-admission.bandwidth=1Tbit/s", "-admission.rate=10000000", "-admission.client-rate=10000000",
 		"-admission.class=gold=100,bronze=70")
 	var all []*proxy.Viewer

@@ -12,7 +12,7 @@ const (
 	asPage    = "?type=application/json&user=anna"
 )
 
-var oneViewerPerUser = []string{"-admission.per-subject=1"}
+var oneViewerPerUser = []string{"-admission.per-user=1"}
 
 // wantAsked is site.want, and also checks whether the request reaches the origin.
 func (s *site) wantAsked(wantAsked bool, status, client int, target string) {
@@ -96,7 +96,7 @@ func TestChannelStaysKnownAfterItsFirstViewerHasLeft(t *testing.T) {
 	withSite(t, oneViewerPerUser, func(s *site) {
 		s.watch(3, "/tv/101?type=video/mp2t&user=ben", time.Second)
 		s.watch(1, "/tv/101"+asChannel, time.Minute)
-		advance(s.o.Window + 2*time.Second)
+		advance(s.o.SessionTimeout + 2*time.Second)
 		s.slots.sample(time.Now())
 		s.wantSlots(map[string]int{"/tv": 1})
 		s.wantAsked(false, http.StatusTooManyRequests, 2, "/tv/102"+asChannel)

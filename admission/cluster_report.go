@@ -11,8 +11,7 @@ import (
 )
 
 // A usage report is big-endian: the version, the sender's boot ID, its viewer count, its reserved bandwidth, and then
-// per-stream and per-user viewer counts, largest first. The last byte is the sender's usageDemand. Older releases
-// neither send nor read it.
+// per-stream and per-user viewer counts, largest first. The last byte is the sender's usageDemand.
 const (
 	reportVersion   = 1
 	reportHeaderLen = 1 + 8 + 4 + 8
@@ -48,7 +47,7 @@ const (
 
 // demand returns what this edge's limits need. st.mu must be held.
 func (st *viewerSlotTable) demand() (d usageDemand) {
-	if st.o.Viewers > 0 || st.limit(countByStream) > 0 || st.limit(countBySubject) > 0 {
+	if st.o.MaxViewers > 0 || st.limit(countByStream) > 0 || st.limit(countBySubject) > 0 {
 		d |= demandViewers
 	}
 	if st.o.Bandwidth > 0 {
@@ -116,8 +115,8 @@ func (st *viewerSlotTable) limit(of byte) int {
 	switch {
 	case of == countByStream:
 		return st.o.PerStream
-	case st.minSubjectLimit == 0 || st.o.PerSubject > 0 && st.o.PerSubject < st.minSubjectLimit:
-		return st.o.PerSubject
+	case st.minSubjectLimit == 0 || st.o.PerUser > 0 && st.o.PerUser < st.minSubjectLimit:
+		return st.o.PerUser
 	}
 	return st.minSubjectLimit
 }
@@ -134,7 +133,8 @@ func hasDrifted[T int | proxy.BitRate](published, current, unit, limit T) bool {
 func (st *viewerSlotTable) hasDrifted(g, is *usageReport) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	if hasDrifted(g.viewers, is.viewers, 1, st.o.Viewers) || hasDrifted(g.need, is.need, st.o.Assume, st.o.Bandwidth) {
+	if hasDrifted(g.viewers, is.viewers, 1, st.o.MaxViewers) || hasDrifted(g.need, is.need, st.o.DefaultBitrate,
+		st.o.Bandwidth) {
 		return true
 	}
 	return slices.ContainsFunc(g.counts, func(c viewerCount) bool {
@@ -188,10 +188,9 @@ type usagePublisher struct {
 	slots       *viewerSlotTable
 	peers       proxy.Peers
 	boot        uint64
-	retainer    proxy.RetainingPeers // nil if peers cannot retain messages
-	retained    *usageReport         // the last retained report
-	demand      usageDemand          // of all edges, when it was retained
-	changed     bool                 // a viewer has joined or left since checkedAt
+	retained    *usageReport // the last retained report
+	demand      usageDemand  // of all edges, when it was retained
+	changed     bool         // a viewer has joined or left since checkedAt
 	checkedAt   time.Time
 	publishedAt time.Time
 	last        *usageReport // the last published report
@@ -210,19 +209,14 @@ func (p *usagePublisher) publishIfDue(now time.Time) {
 	}
 }
 
-// publish retains a report if it differs from the last in what a limit on any edge needs. Edges of older releases get
-// every report, because their limits are unknown and they let reports expire.
+// publish retains a report if it differs from the last in what a limit on any edge needs.
 func (p *usagePublisher) publish(g *usageReport) {
-	remote := p.slots.remoteUsage()
-	if p.retainer == nil || remote.hasOlderEdge {
-		p.peers.Tell(usageTopic, g.encode(p.boot), reportTTL)
-	}
-	demand := g.demand | remote.demand
+	demand := g.demand | p.slots.remoteUsage().demand
 	if demand == 0 {
 		g = &usageReport{} // rather than figures that become stale
 	}
-	if p.retainer != nil && (p.retained == nil || demand != p.demand || g.differs(p.retained, demand)) {
-		p.retainer.Retain(usageTopic, g.encode(p.boot))
+	if p.retained == nil || demand != p.demand || g.differs(p.retained, demand) {
+		p.peers.Retain(usageTopic, g.encode(p.boot))
 		p.retained, p.demand = g, demand
 	}
 }

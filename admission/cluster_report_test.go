@@ -3,7 +3,6 @@ package admission
 import (
 	"context"
 	"fmt"
-	"iter"
 	"math"
 	"testing"
 	"testing/synctest"
@@ -13,6 +12,9 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
+
+// retainedUsage is the topic under which a fakePeer retains usage reports.
+const retainedUsage = "=" + usageTopic
 
 // withCluster runs f under synctest with n edges and the given gossip latency. The edges' timers are staggered.
 func withCluster(t *testing.T, n int, gossip time.Duration, flags []string, f func([]testEdge)) {
@@ -55,26 +57,28 @@ func (e testEdge) join(stream string, n int) proxy.Ticket {
 // expectReports checks that the edge has published between low and high reports since began.
 func (e testEdge) expectReports(what string, began time.Time, low, high int) {
 	e.t.Helper()
-	if n := len(e.sentSince(usageTopic, began)); n < low || n > high {
+	if n := len(e.sentSince(retainedUsage, began)); n < low || n > high {
 		e.t.Errorf("%s: %d reports in %v, want %d to %d", what, n, time.Since(began), low, high)
 	}
 }
 
-// waitForReport waits for the edge's next usage report, and returns the time of its publication.
-func (e testEdge) waitForReport() time.Time {
-	began := time.Now()
-	for len(e.sentSince(usageTopic, began)) == 0 {
-		advance(receiveInterval)
+// waitForRefresh waits until the edge next compares its usage with its last report, and returns that time.
+func (e testEdge) waitForRefresh() time.Time {
+	sent := e.sentSince(retainedUsage, time.Time{})
+	at := sent[len(sent)-1].at
+	for !at.After(time.Now()) {
+		at = at.Add(refreshInterval)
 	}
-	return e.sentSince(usageTopic, began)[0].at
+	advance(time.Until(at))
+	return at
 }
 
 // An edge reports every 2.5 s while its usage changes little, and at most once a second when it changes a lot.
 func TestReportRateFollowsChanges(t *testing.T) {
-	withCluster(t, 1, 0, []string{"-admission.viewers=10000"}, func(all []testEdge) {
+	withCluster(t, 1, 0, []string{"-admission.max-viewers=10000"}, func(all []testEdge) {
 		e, began := all[0], time.Now()
 		advance(30 * time.Second)
-		e.expectReports("nobody", began, 12, 13)
+		e.expectReports("nobody", began, 0, 0)
 
 		var in []proxy.Ticket
 		arrive := func(n int) {
@@ -104,6 +108,7 @@ func TestReportRateFollowsChanges(t *testing.T) {
 
 // A significant change is published within 1.25 s. A small one waits for the periodic report.
 func TestSignificantChangesArePublishedEarly(t *testing.T) {
+	const never = time.Hour
 	f := func(flag string, prev, more int, low, high time.Duration) {
 		t.Helper()
 		withCluster(t, 1, 0, []string{flag}, func(all []testEdge) {
@@ -112,13 +117,17 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 				e.join("/a", n)
 			}
 			advance(10 * time.Second)
-			time.Sleep(time.Until(e.waitForReport().Add(1100 * time.Millisecond)))
+			time.Sleep(time.Until(e.waitForRefresh().Add(1100 * time.Millisecond)))
 			began := time.Now()
 			for n := range more {
 				e.join("/a", n)
 			}
 			advance(10 * time.Second)
-			if got := e.sentSince(usageTopic, began)[0].at.Sub(began); got < low || got > high {
+			got := never
+			if sent := e.sentSince(retainedUsage, began); len(sent) > 0 {
+				got = sent[0].at.Sub(began)
+			}
+			if got < low || got > high {
 				t.Errorf("%s: %d viewers added to %d were reported after %v, want %v to %v", flag, more,
 					prev, got, low, high)
 			}
@@ -129,18 +138,18 @@ func TestSignificantChangesArePublishedEarly(t *testing.T) {
 		t.Helper()
 		f(flag, prev, more, refreshInterval-1100*time.Millisecond, refreshInterval-1100*time.Millisecond)
 	}
-	f("-admission.viewers=10", 0, 1, 0, 0) // with a small limit, every viewer is significant
-	soon("-admission.viewers=1000", 0, 2)
-	late("-admission.viewers=1000", 0, 1)
-	late("-admission.viewers=1000", 100, 5)
-	soon("-admission.viewers=1000", 100, 6)
-	late("-admission.viewers=100", 90, 4)
-	soon("-admission.viewers=100", 90, 5)
-	late("-admission.viewers=40", 30, 1)
-	soon("-admission.viewers=40", 30, 2)
+	f("-admission.max-viewers=10", 0, 1, 0, 0) // with a small limit, every viewer is significant
+	soon("-admission.max-viewers=1000", 0, 2)
+	late("-admission.max-viewers=1000", 0, 1)
+	late("-admission.max-viewers=1000", 100, 5)
+	soon("-admission.max-viewers=1000", 100, 6)
+	late("-admission.max-viewers=100", 90, 4)
+	soon("-admission.max-viewers=100", 90, 5)
+	late("-admission.max-viewers=40", 30, 1)
+	soon("-admission.max-viewers=40", 30, 2)
 	late("-admission.per-stream=1000", 100, 5)
 	soon("-admission.per-stream=1000", 100, 6)
-	late("-admission.per-client=1000", 100, 50) // per-client limits are local to an edge
+	f("-admission.per-client=1000", 100, 50, never, never) // per-client limits are local to an edge
 }
 
 // Slots that are freed on one edge become available on the others within maxStaleness.
@@ -156,7 +165,7 @@ func TestDeparturesArePublishedEarly(t *testing.T) {
 			if all[1].join("/a", 99) != nil {
 				t.Errorf("%s: admitted a viewer beyond the limit", flag)
 			}
-			all[0].waitForReport()
+			all[0].waitForRefresh()
 			for _, one := range in[:10] {
 				one.Close()
 			}
@@ -168,7 +177,7 @@ func TestDeparturesArePublishedEarly(t *testing.T) {
 			}
 		})
 	}
-	f("-admission.viewers=50")
+	f("-admission.max-viewers=50")
 	f("-admission.per-stream=50")
 }
 
@@ -177,7 +186,7 @@ func TestOverAdmission(t *testing.T) {
 	const gossip = time.Second
 	f := func(n, limit int, rate float64, stale time.Duration) {
 		t.Helper()
-		withCluster(t, n, gossip, []string{fmt.Sprintf("-admission.viewers=%d", limit)}, func(all []testEdge) {
+		withCluster(t, n, gossip, []string{fmt.Sprintf("-admission.max-viewers=%d", limit)}, func(all []testEdge) {
 			in, last, began := 0, time.Time{}, time.Now()
 			for i := 0; time.Since(began) < 2*time.Minute &&
 				(last.IsZero() || in < limit || time.Since(last) < 20*time.Second); i++ {
@@ -230,7 +239,7 @@ func TestReportsShrinkWithClusterSize(t *testing.T) {
 			}
 		}
 		advance(4 * time.Second)
-		sent := all[0].sentSince(usageTopic, time.Now().Add(-time.Second*3))
+		sent := all[0].sentSince(retainedUsage, time.Time{})
 		if b := sent[len(sent)-1].b; len(b) != reportHeaderLen+13*reportCountLen+1 {
 			t.Errorf("report has %d bytes with 20 edges", len(b))
 		}
@@ -287,13 +296,13 @@ func TestLimitedSubjectsAreReported(t *testing.T) {
 	}
 	f(0, 0)
 	f(7, 1)
-	f(0, 1, "-admission.per-subject=7")
+	f(0, 1, "-admission.per-user=7")
 }
 
 // An edge that shuts down publishes an empty report, so that the others need not wait for its last one to expire.
 func TestShutdownPublishesEmptyReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g, others := newTestGate(t, "-admission.cluster=sum"), fakePeer{newFakeGossip(0), "a"}
+		g, others := newTestGate(t, "-admission.cluster=sum", "-admission.max-viewers=9"), fakePeer{newFakeGossip(0), "a"}
 		g.peers = others
 		ctx, stop := context.WithCancel(t.Context())
 		go g.Run(ctx) //nolint:errcheck // returns nil when ctx is done
@@ -302,7 +311,7 @@ func TestShutdownPublishesEmptyReport(t *testing.T) {
 		a := &clusterUsage{}
 		sum := func() int {
 			*a = clusterUsage{}
-			for _, b := range others.Told(usageTopic) {
+			for _, b := range others.Retained(usageTopic) {
 				a.add(b, 0)
 			}
 			return a.viewers
@@ -318,20 +327,13 @@ func TestShutdownPublishesEmptyReport(t *testing.T) {
 	})
 }
 
-// A retainingPeer is a fakePeer of a current release.
-type retainingPeer struct{ fakePeer }
-
-func (p retainingPeer) Retain(topic string, b []byte) { p.Tell("="+topic, b, 24*time.Hour) }
-
-func (p retainingPeer) Retained(topic string) iter.Seq2[string, []byte] { return p.Told("=" + topic) }
-
-// Usage is sent only if a limit on some edge needs it and it has changed, or if an older release is present.
+// Usage is sent only if a limit on some edge needs it and it has changed.
 func TestReportsAreQuiet(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		gossip := newFakeGossip(0)
 		start := func(name string, flags ...string) testEdge {
 			e := testEdge{newTestGate(t, append(flags, "-admission.cluster=sum")...), fakePeer{gossip, name}, t}
-			e.Gate.peers = retainingPeer{e.fakePeer}
+			e.Gate.peers = e.fakePeer
 			go e.Run(t.Context()) //nolint:errcheck // returns nil when the context is done
 			advance(5 * time.Second)
 			return e
@@ -344,20 +346,16 @@ func TestReportsAreQuiet(t *testing.T) {
 				a.join("/a", n)
 			}
 			advance(time.Minute)
-			if got := len(a.sentSince(usageTopic, began)) + len(a.sentSince("="+usageTopic, began)); got != want {
+			if got := len(a.sentSince(usageTopic, began)) + len(a.sentSince(retainedUsage, began)); got != want {
 				t.Errorf("%s: %d reports in a minute, want %d", what, got, want)
 			}
 		}
 		f("without a limit", 3, 0)
-		b := start("b", "-admission.viewers=4")
+		b := start("b", "-admission.max-viewers=4")
 		f("with a limit on another edge", 0, 0)
 		f("after a change", 1, 1)
 		if b.join("/a", 9) != nil {
 			t.Error("the limit does not count the viewers of an edge without one")
 		}
-		report := new(usageReport).encode(1)
-		fakePeer{gossip, "older"}.Tell(usageTopic, report[:len(report)-1], time.Hour)
-		advance(time.Second)
-		f("beside an older release", 0, int(time.Minute/refreshInterval))
 	})
 }

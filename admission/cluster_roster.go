@@ -15,7 +15,7 @@ import (
 )
 
 // An HTTP viewer has a slot at every edge that it touches. Only the slot of the edge that holds its claim in the roster
-// counts; the others are guests. A guest takes the claim over when that is older than Options.Window divided by
+// counts; the others are guests. A guest takes the claim over when that is older than Options.SessionTimeout divided by
 // takeoversPerWindow, and so well before the holder would give up a viewer that it no longer sees.
 const takeoversPerWindow = 3
 
@@ -87,7 +87,7 @@ func (st *viewerSlotTable) enroll(p *viewerSlot) {
 // claim counts a slot at this edge, unless another edge has a recent claim to it. st.mu must be held.
 func (st *viewerSlotTable) claim(p *viewerSlot) {
 	if !p.isCounted {
-		st.setCounted(p, st.roster == nil || st.roster.Claim(p.enrolled, st.o.Window/takeoversPerWindow))
+		st.setCounted(p, st.roster == nil || st.roster.Claim(p.enrolled, st.o.SessionTimeout/takeoversPerWindow))
 	}
 }
 
@@ -121,7 +121,7 @@ func (a rosterAdmission) ClaimLost(id roster.ID) {
 func (a rosterAdmission) SessionTimeout() time.Duration {
 	a.slots.mu.Lock()
 	defer a.slots.mu.Unlock()
-	return a.slots.o.Window
+	return a.slots.o.SessionTimeout
 }
 
 func (a rosterAdmission) Folders() (all []roster.Folder) {

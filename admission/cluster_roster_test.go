@@ -66,7 +66,7 @@ func (c *rosterCluster) add(redirects bool, flags ...string) *rosterEdge {
 		r.SetURLs(roster.URLs{"http://" + e.name, "rtsp://" + e.name})
 	}
 	e.Gate = newGateWithRoster(c.t, r, flags...)
-	e.peers = retainingPeer{fakePeer{c.gossip, e.name}}
+	e.peers = fakePeer{c.gossip, e.name}
 	e.shedder.Measure = e.measure
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -189,7 +189,7 @@ func wantViewers(t *testing.T, edges []*rosterEdge, want int) {
 }
 
 func TestViewerCountsOnce(t *testing.T) {
-	for _, limit := range []string{"viewers=30", "per-stream=30", "per-subject=30"} {
+	for _, limit := range []string{"max-viewers=30", "per-stream=30", "per-user=30"} {
 		withRosters(t, 3, false, []string{"-admission." + limit}, func(t *testing.T, c *rosterCluster) {
 			for range 100 {
 				play(t, c.edges, 30, 1)
@@ -240,7 +240,7 @@ func TestSingleViewerLinkAcrossEdges(t *testing.T) {
 }
 
 func TestViewersOutliveTheirEdge(t *testing.T) {
-	flags := []string{"-admission.viewers=20"}
+	flags := []string{"-admission.max-viewers=20"}
 	for _, lose := range []func(*rosterEdge){
 		func(e *rosterEdge) { e.draining.Store(true) },
 		func(e *rosterEdge) { e.stop() },
@@ -258,7 +258,7 @@ func TestViewersOutliveTheirEdge(t *testing.T) {
 		proxytest.Must(t, c.edges[0].serve(proxytest.NewViewer("rtsp", "/cam", 50)))
 		advance(time.Second)
 		c.edges[0].stop()
-		c.add(false, "-admission.viewers=1")
+		c.add(false, "-admission.max-viewers=1")
 		advance(time.Second)
 		play(t, c.edges[2:], 10, 31)
 		wantViewers(t, c.edges[1:], 10)
@@ -288,7 +288,7 @@ func TestSecondRequestMayOvertakeClaim(t *testing.T) {
 }
 
 func TestErrorAtAnotherEdgeKeepsViewer(t *testing.T) {
-	withRosters(t, 3, false, []string{"-admission.viewers=1"}, func(t *testing.T, c *rosterCluster) {
+	withRosters(t, 3, false, []string{"-admission.max-viewers=1"}, func(t *testing.T, c *rosterCluster) {
 		play(t, c.edges[:1], 1, 15)
 		ticket, err := c.edges[1].admit(&proxy.Viewer{
 			Addr: proxytest.Addr(0), Protocol: "http", Path: "/live/9.ts", Certificate: "ann",
@@ -334,7 +334,7 @@ func TestRosterTraffic(t *testing.T) {
 					if roams {
 						at = random.IntN(edges)
 					}
-					c.edges[at].roster.Claim(all[i], c.edges[at].o.Window/takeoversPerWindow)
+					c.edges[at].roster.Claim(all[i], c.edges[at].o.SessionTimeout/takeoversPerWindow)
 				}
 				advance(time.Second / ticks)
 			}

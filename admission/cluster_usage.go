@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"maps"
 	"slices"
 	"time"
 
@@ -27,7 +26,6 @@ const (
 	// would treat a report as new and transmit it twice as often.
 	refreshInterval = 2500 * time.Millisecond
 	receiveInterval = time.Second / 4
-	reportTTL       = 10 * time.Second
 	maxGossipSize   = 1000 // bytes; the limit of proxy.Peers
 
 	// maxStaleness is the longest time until other edges count a new viewer, apart from gossip latency. It is
@@ -54,7 +52,6 @@ type clusterUsage struct {
 	need           proxy.BitRate
 	counts         map[usageReportKey]int // only the busiest streams and users of each edge
 	demand         usageDemand            // of all those edges
-	hasOlderEdge   bool                   // one of them runs a release that does not state its demand
 }
 
 func (u *clusterUsage) count(of byte, name string) int {
@@ -85,9 +82,7 @@ func (u *clusterUsage) add(b []byte, boot uint64) {
 		u.counts[usageReportKey{b[0], binary.BigEndian.Uint64(b[1:])}] += int(min(binary.BigEndian.Uint32(b[9:]),
 			1<<24))
 	}
-	if len(b) == 0 {
-		u.hasOlderEdge = true
-	} else {
+	if len(b) > 0 {
 		u.demand |= usageDemand(b[0])
 	}
 }
@@ -105,7 +100,6 @@ func withoutViewers(b []byte) []byte {
 // gossip publishes and receives usage reports until ctx is done. It then publishes an empty report.
 func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot uint64) {
 	t := &usagePublisher{slots: st, peers: peers, boot: boot}
-	t.retainer, _ = peers.(proxy.RetainingPeers)
 	defer t.publish(&usageReport{})
 	tick := time.NewTicker(receiveInterval)
 	defer tick.Stop()
@@ -125,16 +119,12 @@ func (st *viewerSlotTable) gossip(ctx context.Context, peers proxy.Peers, boot u
 
 // receive replaces st.remote with the sum of the other edges' current reports.
 func (st *viewerSlotTable) receive(peers proxy.Peers, boot uint64) {
-	reports := maps.Collect(peers.Told(usageTopic))
-	if r, ok := peers.(proxy.RetainingPeers); ok {
-		maps.Insert(reports, r.Retained(usageTopic))
-	}
 	others := &clusterUsage{}
 	var enrolled []string
 	if st.roster != nil {
 		enrolled = st.roster.Edges()
 	}
-	for edge, b := range reports {
+	for edge, b := range peers.Retained(usageTopic) {
 		if slices.Contains(enrolled, edge) {
 			b = withoutViewers(b)
 		}

@@ -71,6 +71,10 @@ func (p fakePeer) Told(topic string) iter.Seq2[string, []byte] {
 	return maps.All(received)
 }
 
+func (p fakePeer) Retain(topic string, b []byte) { p.Tell("="+topic, b, 24*time.Hour) }
+
+func (p fakePeer) Retained(topic string) iter.Seq2[string, []byte] { return p.Told("=" + topic) }
+
 // sentSince returns the messages that the node has published on topic since the given time.
 func (p fakePeer) sentSince(topic string, since time.Time) []gossipMessage {
 	p.mu.Lock()
@@ -118,7 +122,7 @@ func TestClusterCounts(t *testing.T) {
 				t.Errorf("%s: the other edge reports %+v", flag, s)
 			}
 			stopA()
-			time.Sleep(reportTTL + 2*time.Second)
+			time.Sleep(12 * time.Second)
 			synctest.Wait()
 			if _, err := b.Admit(ctx, one(9)); err != nil {
 				t.Errorf("%s: after the first has died: %v", flag, err)
@@ -128,10 +132,10 @@ func TestClusterCounts(t *testing.T) {
 		})
 	}
 	plain := func(n int) *proxy.Viewer { return proxytest.NewViewer("rtsp", "/a", n) }
-	f("-admission.viewers=5", plain, proxy.Full)
+	f("-admission.max-viewers=5", plain, proxy.Full)
 	f("-admission.per-stream=5", plain, proxy.Full)
 	f("-admission.bandwidth=55Mbit/s", plain, proxy.NoBandwidth)
-	f("-admission.per-subject=5", func(n int) *proxy.Viewer {
+	f("-admission.per-user=5", func(n int) *proxy.Viewer {
 		v := proxytest.NewViewer("rtsp", "/a", n)
 		v.Subject = "ann"
 		return v

@@ -73,7 +73,7 @@ func (g *Gate) Configure(o Options) error {
 	g.connections.configure(o.connLimits(host.OpenFileLimit(), host.Memory()))
 	g.shedder.SetLimits(o.shedLimits())
 	if g.handler != nil {
-		g.handler.Store(newMiddleware(g.next, &o, g.streams, g))
+		g.handler.current.Store(newMiddleware(g.next, &o, g.streams, g))
 	}
 	proxy.Notify(g.changed)
 	return nil
@@ -128,12 +128,10 @@ func (p *policyTask) switchTo(ctx context.Context, wg *sync.WaitGroup, component
 
 // A reloadableHandler is the handler that Wrap returns. It delegates to the middleware for the current options.
 type reloadableHandler struct {
-	current atomic.Pointer[proxy.Handler]
+	current atomic.Pointer[middleware]
 	// disconnected is called when a client disconnects from a response without a Content-Length.
 	disconnected func(*proxy.Viewer)
 }
-
-func (rh *reloadableHandler) Store(h proxy.Handler) { rh.current.Store(&h) }
 
 // ServeHTTP implements proxy.Handler.
 func (rh *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -147,25 +145,22 @@ func (rh *reloadableHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			rh.disconnected(proxy.ViewerFrom(r.Context()))
 		}
 	}()
-	(*rh.current.Load()).ServeHTTP(w, r)
+	rh.current.Load().ServeHTTP(w, r)
 }
 
 // ServeRTSP implements proxy.Handler.
 func (rh *reloadableHandler) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) {
-	(*rh.current.Load()).ServeRTSP(ctx, conn)
+	rh.current.Load().ServeRTSP(ctx, conn)
 }
 
 // A reloadableFastHandler is a reloadableHandler that also offers the proxy.FastHandler fast path.
 type reloadableFastHandler struct{ *reloadableHandler }
 
-var _ proxy.ExtendedFastHandler = reloadableFastHandler{}
-
-// ExtendedHandler implements proxy.ExtendedFastHandler.
-func (h reloadableFastHandler) ExtendedHandler() proxy.FastHandler { return h }
+var _ proxy.FastHandler = reloadableFastHandler{}
 
 // Hit implements proxy.FastHandler.
 func (h reloadableFastHandler) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	return (*h.current.Load()).(proxy.FastHandler).Hit(p)
+	return h.current.Load().Hit(p)
 }
 
 func (o *Options) shedLimits() shed.Limits {

@@ -26,7 +26,7 @@ func reconfigure(t testing.TB, g *Gate, args ...string) {
 
 // Limits and lists can change at run time without disconnecting viewers.
 func TestConfigure(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.max-viewers=1")
 	f := func(n int, want proxy.Reason) {
 		t.Helper()
 		v := proxytest.NewViewer("rtsp", "/a", n)
@@ -40,7 +40,7 @@ func TestConfigure(t *testing.T) {
 	}
 	f(1, "")
 	f(2, proxy.Full)
-	reconfigure(t, g, "-admission.viewers=2")
+	reconfigure(t, g, "-admission.max-viewers=2")
 	f(2, "")
 	f(3, proxy.Full)
 	reconfigure(t, g, "-admission.deny="+proxytest.NewViewer("rtsp", "/a", 3).Addr.Addr().String())
@@ -74,14 +74,14 @@ func TestConfigureKeepsUnchangedState(t *testing.T) {
 	}
 	g := newTestGate(t, args...)
 	before := *g.policy()
-	reconfigure(t, g, append(args, "-admission.viewers=7")...)
+	reconfigure(t, g, append(args, "-admission.max-viewers=7")...)
 	if now := g.policy(); now.acl != before.acl || now.credentials != before.credentials ||
-		now.rates != before.rates || now.o.Viewers != 7 {
+		now.rates != before.rates || now.o.MaxViewers != 7 {
 		t.Errorf("%+v has become %+v", before, now)
 	}
 	o := *g.policy().o
-	o.Viewers, o.Hook = 9, "nowhere"
-	if err := g.Configure(o); err == nil || g.policy().o.Viewers != 7 {
+	o.MaxViewers, o.Hook = 9, "nowhere"
+	if err := g.Configure(o); err == nil || g.policy().o.MaxViewers != 7 {
 		t.Errorf("invalid options were applied: %v", err)
 	}
 }
@@ -99,7 +99,7 @@ func TestConfigureKeepsHookRunning(t *testing.T) {
 		var running sync.WaitGroup
 		running.Go(func() { proxytest.Must(t, g.Run(ctx)) })
 		for n := range 3 {
-			reconfigure(t, g, append(args, "-admission.viewers="+strconv.Itoa(10+n))...)
+			reconfigure(t, g, append(args, "-admission.max-viewers="+strconv.Itoa(10+n))...)
 			time.Sleep(policyGracePeriod + time.Second)
 			if err := g.Check(ctx, proxytest.NewViewer("rtsp", "/a", n)); err != nil {
 				t.Fatalf("hook refuses viewers after reload %d: %v", n+1, err)
@@ -113,16 +113,16 @@ func TestConfigureKeepsHookRunning(t *testing.T) {
 // A reload also applies to the HTTP middleware.
 func TestConfigureUpdatesMiddleware(t *testing.T) {
 	g := newTestGate(t)
-	h := g.Wrap(&proxytest.NextHandler{})
+	h := g.Wrap(&proxytest.NextHandler{}, nil)
 	f := func(paced bool) {
 		t.Helper()
-		w := (*h.(*reloadableHandler).current.Load()).(*middleware)
+		w := h.(*reloadableHandler).current.Load()
 		plan := w.planFor(proxytest.NewViewer("http", "/movie.mp4", 1), "GET", "/movie.mp4", playlist.Download)
 		if got := plan.has(needsPacing); got != paced {
 			t.Errorf("paced %v, want %v", got, paced)
 		}
 	}
 	f(false)
-	reconfigure(t, g, "-admission.pace=1Mbit/s")
+	reconfigure(t, g, "-admission.download-rate=1Mbit/s")
 	f(true)
 }

@@ -52,6 +52,27 @@ func TestCookieFor(t *testing.T) {
 	}
 }
 
+func TestCookiePathFollowsTheRequest(t *testing.T) {
+	f := func(path, target, want string, isAmbiguous bool) {
+		t.Helper()
+		v := &proxy.Viewer{Target: target}
+		if got := requestedCookiePath(v, path); got != want || hasAmbiguousEscapes(v, path) != isAmbiguous {
+			t.Errorf("%s at %s: %q, want %q and ambiguous: %v", path, target, got, want, isAmbiguous)
+		}
+	}
+	f("/", "/a/x.m3u8", "/", false)
+	f("/a/b c", "/a/b%20c/d/x.m3u8?q=/", "/a/b%20c", false)
+	f("/a/b", "/a/b.m3u8", "/a/b", false)
+	f("/a/b", "/a/c/x.m3u8", "/a/b", false)
+	f("/a/b", "//a/b/x.m3u8", "/a/b", false)
+	f("/a/(1)", "/a/(1)/", "/a/(1)", true)
+	f("/a/(1)", "http://edge/a/%281%29/x.m3u8", "/a/%281%29", true)
+	f("/ä", "/%c3%a4/x.m3u8", "/%c3%a4", true)
+	f("/ä", "/ä/x.m3u8", "/%C3%A4", true)
+	f("/a/b;c", "/a/b%3Bc/x.m3u8", "/a/b%3Bc", true)
+	f("/a/b;c", "/a/b;c/x.m3u8", "/a", true)
+}
+
 func TestCookiePath(t *testing.T) {
 	f := func(path, want string) {
 		t.Helper()
@@ -101,5 +122,18 @@ func TestSetCookieCopies(t *testing.T) {
 	}
 	if got := h["Cache-Control"]; len(got) != 1 || got[0] != "max-age=3, private" {
 		t.Errorf("Cache-Control %q", got)
+	}
+}
+
+func TestCookieHasATwinForTheEscapesOfBrowsers(t *testing.T) {
+	for target, want := range map[string]string{"/a%281%29/index.html": "/a(1)", "/a(1)/index.html": ""} {
+		v := &proxy.Viewer{Target: target, Grant: &credentials.Grant{Token: "t", Path: "/a(1)"}}
+		var got string
+		if twin := twinOf(cookieFor("tok", v, playlist.Page), v); twin != nil {
+			got = twin.Path
+		}
+		if got != want {
+			t.Errorf("%s: the twin has the path %q, want %q", target, got, want)
+		}
 	}
 }

@@ -79,8 +79,8 @@ func TestDownloadReservation(t *testing.T) {
 	for _, path := range []string{"/movie.mp4", "/big.bin"} {
 		f(path, 10e6, 2*mbit, 2*mbit, "-admission.bandwidth=10Mbit/s")
 		f(path, 10e6, mbit, mbit, "-admission.bandwidth=4Mbit/s")
-		f(path, 10e6, 5*mbit, 5*mbit, "-admission.bandwidth=100Mbit/s", "-admission.pace=5Mbit/s")
-		f(path, 10e6, 2500e3, 2500e3, "-admission.bandwidth=10Mbit/s", "-admission.pace=5Mbit/s")
+		f(path, 10e6, 5*mbit, 5*mbit, "-admission.bandwidth=100Mbit/s", "-admission.download-rate=5Mbit/s")
+		f(path, 10e6, 2500e3, 2500e3, "-admission.bandwidth=10Mbit/s", "-admission.download-rate=5Mbit/s")
 		f(path, 16e3, 2*mbit, 128e3, "-admission.bandwidth=10Mbit/s") // a radio stream
 		f(path, 10e6, 2*mbit, 2*mbit)
 	}
@@ -119,7 +119,7 @@ func TestNextDownloadResetsReservation(t *testing.T) {
 // bytes of the page do not count toward the stream's bitrate.
 func TestPlaylistPromotesDownloadSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestGate(t, "-admission.bandwidth=5Mbit/s", "-admission.assume=1Mbit/s")
+		g := newTestGate(t, "-admission.bandwidth=5Mbit/s", "-admission.default-bitrate=1Mbit/s")
 		ask := func(path string, n, bytes int, want proxy.Reason) {
 			t.Helper()
 			ticket, err := g.Admit(t.Context(), proxytest.NewViewer("http", path, n))

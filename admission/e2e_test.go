@@ -45,7 +45,7 @@ func TestPaceDownload(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			done := make(chan error, 1)
-			o := Options{Pace: 8 * 200_000, Burst: proxy.Bytes(burst)}
+			o := Options{DownloadRate: 8 * 200_000, DownloadBurst: proxy.Bytes(burst)}
 			c := pipeClient(t, wrapFunc(downloadHandler(burst+4_000_000, write, 10*time.Millisecond, done), o), http2)
 			start := time.Now()
 			n, err := io.Copy(io.Discard, getFrom(t, c, "/movie.mp4").Body)
@@ -66,22 +66,24 @@ func TestPaceDownload(t *testing.T) {
 	}
 }
 
-// Pacing works with the write deadlines of proxy/protocol/forward, which sets one for every write of up to 64 KiB, and clears it
-// afterward on HTTP/2.
+// Pacing works with the write deadlines of proxy/protocol/forward, which sets one for every write of up to 64 KiB, and
+// clears it afterward on HTTP/2.
 func TestPaceThroughForward(t *testing.T) {
 	// This test runs in real time, because net/http/httputil holds a mutex while writing, which stalls the synctest
 	// clock. One write takes 5 s of pacing, and its deadline is 4 s.
 	const size, perSecond, lag = 60_000, 10_000, 4 * time.Second
-	up := roundTripper(func(r *http.Request) (*http.Response, error) {
+	up := func(r *http.Request) (*http.Response, error) {
 		h := http.Header{"Content-Length": {strconv.Itoa(size)}, "Content-Type": {"video/mp4"}}
 		return &http.Response{StatusCode: 200, ProtoMajor: 1, ProtoMinor: 1, Header: h, ContentLength: size,
 			Body: io.NopCloser(bytes.NewReader(make([]byte, size))), Request: r}, nil
-	})
+	}
 	f := func(http2 bool) {
 		t.Run(fmt.Sprintf("http2=%v", http2), func(t *testing.T) {
 			t.Parallel()
-			fwd := forward.New(forward.Options{Upstream: up, ID: "edge", Lag: lag, Log: zap.NewNop()})
-			c := pipeClient(t, wrapFunc(fwd.ServeHTTP, Options{Pace: 8 * perSecond}), http2)
+			fwd := forward.New(forward.Options{
+				Upstream: &proxytest.Upstream{RoundTripFunc: up}, ID: "edge", Lag: lag, Log: zap.NewNop(),
+			})
+			c := pipeClient(t, wrapFunc(fwd.ServeHTTP, Options{DownloadRate: 8 * perSecond}), http2)
 			start := time.Now()
 			n, err := io.Copy(io.Discard, getFrom(t, c, "/movie").Body)
 			if took := time.Since(start).Seconds(); n != size || err != nil || took < 4.5 {
@@ -92,10 +94,6 @@ func TestPaceThroughForward(t *testing.T) {
 	f(false)
 	f(true)
 }
-
-type roundTripper func(*http.Request) (*http.Response, error)
-
-func (f roundTripper) RoundTrip(r *http.Request) (*http.Response, error) { return f(r) }
 
 // Whole files and ranges arrive intact over TCP, and no faster than the pace.
 func TestPaceFile(t *testing.T) {
@@ -110,7 +108,7 @@ func TestPaceFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	h := wrapFunc(func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, name) },
-		Options{Pace: 8 * perSecond, Burst: burst})
+		Options{DownloadRate: 8 * perSecond, DownloadBurst: burst})
 	url := serveTCP(t, h) + "/movie.mp4"
 	f := func(ranges string, from, to int) {
 		t.Helper()

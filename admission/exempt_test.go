@@ -149,7 +149,7 @@ func TestPeersBypassLimits(t *testing.T) {
 			wantReason(t, flags[0]+" "+protocol, err, want)
 		}
 	}
-	f(proxy.Full, "-admission.viewers=1")
+	f(proxy.Full, "-admission.max-viewers=1")
 	f(proxy.TooMany, "-admission.per-client=1")
 	f(proxy.NoBandwidth, "-admission.bandwidth=15Mbit/s")
 	f(proxy.TooFast, "-admission.rate=1")
@@ -170,8 +170,8 @@ func declareIfAdmitted(ticket proxy.Ticket, err error) error {
 func TestPeersAreNotPaced(t *testing.T) {
 	f := func(peer, paced bool) {
 		t.Helper()
-		g := newTestGate(t, "-admission.pace=1Mbit/s", "-admission.burst=1KiB")
-		w := newMiddleware(&proxytest.NextHandler{}, &g.o, g.streams, neverPlaying).(*middleware)
+		g := newTestGate(t, "-admission.download-rate=1Mbit/s", "-admission.download-burst=1KiB")
+		w := newMiddleware(&proxytest.NextHandler{}, &g.o, g.streams, neverPlaying)
 		v := proxytest.NewViewer("http", "/movie.mp4", 1)
 		v.Peer = peer
 		plan := w.planFor(v, "GET", "/movie.mp4", playlist.Download)

@@ -1,7 +1,6 @@
 package admission
 
 import (
-	"cmp"
 	"flag"
 	"io"
 	"strings"
@@ -68,10 +67,10 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	fs := flag.NewFlagSet("gate", flag.ContinueOnError)
 	fs.SetOutput(io.Discard)
 	o := Flags(fs)
-	wrong := map[string]string{"viewers": "-1", "per-client": "-1", "per-stream": "-1", "per-subject": "-1",
+	wrong := map[string]string{"max-viewers": "-1", "per-client": "-1", "per-stream": "-1", "per-user": "-1",
 		"connections": "-1", "client-connections": "-1",
 		"ban": "-1", "shed-cpu": "101", "shed-memory": "-1", "shed-files": "1000", "rate": "NaN", "client-rate": "-1",
-		"window": "1ms", "cluster": "on", "cookie": "a b", "carry": "on"}
+		"session-timeout": "1ms", "cluster": "on", "cookie": "a b", "token-transport": "on"}
 	for name, value := range wrong {
 		if err := fs.Set("admission."+name, value); err != nil {
 			t.Fatal(err)
@@ -81,10 +80,8 @@ func TestValidateReportsAllErrors(t *testing.T) {
 	if err == nil {
 		t.Fatal("Validate succeeded")
 	}
-	aliases := map[string]string{"viewers": "max-viewers", "per-subject": "per-user", "window": "session-timeout",
-		"carry": "token-transport"}
 	for name := range wrong {
-		if name = cmp.Or(aliases[name], name); !strings.Contains(err.Error(), "-admission."+name+" ") {
+		if !strings.Contains(err.Error(), "-admission."+name+" ") {
 			t.Errorf("-admission.%s is missing from:\n%v", name, err)
 		}
 	}

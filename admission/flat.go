@@ -1,10 +1,6 @@
 package admission
 
-import (
-	"strings"
-
-	"weir/proxy"
-)
+import "weir/proxy"
 
 // flatStream returns the result of httprule.Set.FlatStream for the request of v. It does not apply to publishers and to
 // Weir's VOD assets, whose files all belong to their folder.
@@ -13,13 +9,7 @@ func (g *Gate) flatStream(v *proxy.Viewer) (stream string, isAmbiguous bool) {
 	if !isFile || g.o.rules == nil {
 		return "", false
 	}
-	escaped, _, _ := strings.Cut(v.Target, "?")
-	if !strings.HasPrefix(escaped, "/") { // the absolute form
-		_, hostAndPath, _ := strings.Cut(escaped, "://")
-		_, escaped, _ = strings.Cut(hostAndPath, "/")
-		escaped = "/" + escaped
-	}
-	return g.o.rules().FlatStream(v.Path, escaped)
+	return g.o.rules().FlatStream(v.Path, v.EscapedPath())
 }
 
 // withholdFile keeps an authorized viewer from the origin's file at an ambiguous path. Weir's own stream of that name

@@ -23,7 +23,6 @@ import (
 	"weir/admission/internal/shed"
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/monitor/outcome"
 	"weir/proxy/sys/hashlru"
 	"weir/proxy/sys/host"
 	"weir/proxy/traffic/httprule"
@@ -71,10 +70,9 @@ type Gate struct {
 	draining    atomic.Bool // set through the admin API
 	connections *connLimiter
 	shedder     *shed.Shedder
-	next        proxy.Handler        // the argument of Wrap
-	handler     *reloadableHandler   // the result of Wrap; nil before it is called
-	resolver    proxy.Resolver       // next, if it is one
-	ladders     proxy.LadderResolver // likewise
+	next        proxy.Handler      // the argument of Wrap
+	handler     *reloadableHandler // the result of Wrap; nil before it is called
+	resolver    proxy.Resolver     // may be nil
 	streams     *proxiedStreams
 	slots       *viewerSlotTable
 	refusals    refusalCounter
@@ -83,6 +81,8 @@ type Gate struct {
 	knownPages  *hashlru.Map[string, struct{}] // by path; see isRefusedChannel
 	roster      *roster.Roster                 // may be nil
 	redirects   redirectTable
+	requests    *requestLimiter
+	sessions    whepSessions
 
 	encoders, checkers *lru.Cache[netip.Addr, struct{}] // the clients that have published, or sent a health check
 	handshakeWaits     *lru.Cache[netip.Addr, time.Duration]
@@ -92,7 +92,6 @@ type Gate struct {
 
 var (
 	_ proxy.Admitter        = (*Gate)(nil)
-	_ proxy.PathAuthorizer  = (*Gate)(nil)
 	_ proxy.Part            = (*Gate)(nil)
 	_ proxy.LivenessChecker = (*Gate)(nil)
 )
@@ -122,6 +121,7 @@ func New(cfg Config) (*Gate, error) {
 	g.checkers, _ = lru.New[netip.Addr, struct{}](maxPrioritized)
 	g.handshakeWaits, _ = lru.New[netip.Addr, time.Duration](maxPrioritized)
 	g.knownPages = hashlru.New[string, struct{}](maxKnownPages)
+	g.requests, g.sessions = newRequestLimiter(), newWHEPSessions()
 	g.inherit(cfg.Handover)
 	g.slots.index = cmp.Or(cfg.Streams, g.slots.index)
 	g.streams = newProxiedStreams(g.slots.index)
@@ -137,13 +137,15 @@ func New(cfg Config) (*Gate, error) {
 
 // Wrap returns next with the admission middleware around it. The middleware passes tokens on to segment requests, paces
 // downloads, parses playlists to group their URLs into streams, and refuses live content to viewers that may only play
-// recordings. If next is a proxy.Resolver, Check uses it to identify the stream of each HTTP request.
-func (g *Gate) Wrap(next proxy.Handler) proxy.Handler {
-	g.next, g.handler = next, &reloadableHandler{disconnected: g.releaseContinuous}
-	g.resolver, _ = next.(proxy.Resolver)
-	g.ladders, _ = next.(proxy.LadderResolver)
-	g.handler.Store(newMiddleware(next, &g.o, g.streams, g))
-	if _, ok := next.(proxy.FastHandler); ok {
+// recordings. Check identifies the stream of each HTTP request with resolver, which may be nil.
+//
+// The result is a proxy.FastHandler if next is one.
+func (g *Gate) Wrap(next proxy.Handler, resolver proxy.Resolver) proxy.Handler {
+	g.next, g.resolver = next, resolver
+	g.handler = &reloadableHandler{disconnected: g.releaseContinuous}
+	m := newMiddleware(next, &g.o, g.streams, g)
+	g.handler.current.Store(m)
+	if m.hitter != nil {
 		return reloadableFastHandler{g.handler}
 	}
 	return g.handler
@@ -220,7 +222,7 @@ func (g *Gate) checkBans(a netip.Addr, now time.Time) error {
 // Accept implements proxy.Admitter.
 func (g *Gate) Accept(a netip.Addr) (leave func(), err error) { return g.accept(a, plainConnMemory) }
 
-// AcceptTLS implements optional.ConnPrioritizer.
+// AcceptTLS implements front.ConnPrioritizer.
 func (g *Gate) AcceptTLS(a netip.Addr) (leave func(), err error) { return g.accept(a, tlsConnMemory) }
 
 func (g *Gate) accept(a netip.Addr, memory int64) (leave func(), err error) {
@@ -296,6 +298,9 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 		}
 	}
 	needsCredentials := g.resolve(v)
+	if err := g.checkRequestRate(v, now); err != nil {
+		return err
+	}
 	if a := addresses.Client(v.Addr.Addr()); r.rates != nil && !g.slots.hasClient(a) {
 		if err := r.rates.check(a, now); err != nil && !g.isAwaitedEncoder(v) {
 			return err
@@ -315,8 +320,11 @@ func (g *Gate) check(ctx context.Context, v *proxy.Viewer, now time.Time) error 
 // checkCredentials is the last part of check. A publisher's address comes first, so that the auth hook is not asked.
 func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *proxy.Viewer, now time.Time) error {
 	mayPublish := r.acl.allowsPublisher(v)
-	if !mayPublish && isPublishing(v, r.credentials != nil) {
-		return errUnlistedPublisher
+	if !mayPublish {
+		v.MayNotPublish = true
+		if err := g.checkUnlisted(v); err != nil {
+			return err
+		}
 	}
 	var isAmbiguous bool
 	if r.credentials != nil {
@@ -329,18 +337,13 @@ func (g *Gate) checkCredentials(ctx context.Context, r *reloadablePolicy, v *pro
 	if g.tokens.isRevoked(tokenID(v)) {
 		return errRevoked
 	}
-	if r.o.Carry == "cookie" && isTVFile(v.Path) && hasQueryToken(v) { // as it would be with the cookie
+	if r.o.TokenTransport == "cookie" && isTVFile(v.Path) && hasQueryToken(v) { // as it would be with the cookie
 		v.Protected = true
 	}
 	if isAmbiguous {
 		return withholdFile(v)
 	}
 	return nil
-}
-
-var errUnlistedPublisher = &proxy.Refusal{
-	Reason: proxy.Forbidden, Detail: "this address may not publish",
-	Err: outcome.AdmissionError("address is not in -admission.publish-from"),
 }
 
 // checkRules returns a refusal if a rule denies the stream at path.
@@ -374,8 +377,8 @@ func (g *Gate) resolve(v *proxy.Viewer) (needsCredentials bool) {
 		v.Publish, v.Path = true, v.Route.Stream
 	default:
 	}
-	if g.ladders != nil {
-		v.Ladder = g.ladders.ResolveLadder(cmp.Or(v.Route.Stream, v.Path))
+	if g.resolver != nil {
+		v.Ladder = g.resolver.ResolveLadder(cmp.Or(v.Route.Stream, v.Path))
 	}
 	return true
 }
@@ -391,13 +394,13 @@ func requestPath(v *proxy.Viewer) string {
 // Admit implements proxy.Admitter.
 func (g *Gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	if v.Peer || v.Protocol == "http" && v.Method == http.MethodOptions {
-		return slotlessTicket{}, nil
+		return proxy.NoSlot{}, nil
 	}
 	if v.Route.Exists && v.Route.IsPage() { // its WebSocket could not follow a redirect
 		if err := g.redirectHTTP(ctx, v, true); err != nil {
 			return nil, err
 		}
-		return slotlessTicket{}, nil
+		return proxy.NoSlot{}, nil
 	}
 	if page := g.pageRequestOf(v); page != nil && !v.Route.Exists { // the splitter may have found a stream since
 		return page.admit(ctx)
@@ -456,7 +459,7 @@ func (g *Gate) admitOrRedirect(
 		return nil, redirect
 	}
 	p, err := admit(false)
-	if proxy.IsTrialAdmit(ctx) {
+	if v.IsTrial {
 		return p, err
 	}
 	if err != nil && g.awaitClaim(ctx, v) {
@@ -494,7 +497,7 @@ func (g *Gate) releaseContinuous(v *proxy.Viewer) {
 	}
 }
 
-// May implements proxy.PathAuthorizer. It is always false with an auth hook, which approves one stream at a time.
+// May implements proxy.Admitter. It is always false with an auth hook, which approves one stream at a time.
 func (g *Gate) May(v *proxy.Viewer, path string) bool {
 	return g.checkRules(path) == nil && g.policy().credentials.CanAccess(v, path, time.Now())
 }

@@ -24,7 +24,7 @@ import (
 
 // Of 1000 concurrent RTSP and HTTP viewers, exactly 100 get a slot, and every slot is freed afterward.
 func TestViewerLimitIsExact(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=100", "-admission.window=1s")
+	g := newTestGate(t, "-admission.max-viewers=100", "-admission.session-timeout=1s")
 	for round := range 5 {
 		synctest.Test(t, func(t *testing.T) {
 			var in, out atomic.Int64
@@ -70,7 +70,7 @@ func TestViewerLimitIsExact(t *testing.T) {
 // An HLS player that fetches 1000 segments holds one slot.
 func TestManyRequestsAreOneViewer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestGate(t, "-admission.viewers=2", "-admission.window=30s")
+		g := newTestGate(t, "-admission.max-viewers=2", "-admission.session-timeout=30s")
 		f := func(path string, n int, want proxy.Reason) {
 			t.Helper()
 			ticket, err := g.admit(proxytest.NewViewer("http", path, n))
@@ -99,7 +99,7 @@ func TestManyRequestsAreOneViewer(t *testing.T) {
 // A slot does not expire while a request is open, such as a blocking playlist reload or a paused download.
 func TestOpenRequestKeepsItsSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestGate(t, "-admission.viewers=1")
+		g := newTestGate(t, "-admission.max-viewers=1")
 		ticket, err := g.admit(proxytest.NewViewer("http", "/cam/index.m3u8", 1))
 		if err != nil {
 			t.Fatal(err)
@@ -143,12 +143,12 @@ func TestLimits(t *testing.T) {
 		ask{"rtsp", "/a", 1, "", "", ""}, ask{"http", "/a/x.m3u8", 2, "", "", ""},
 		ask{"rtsp", "/a", 3, "", "", proxy.Full},
 		ask{"rtsp", "/b", 3, "", "", ""})
-	f([]string{"-admission.per-subject=2"},
+	f([]string{"-admission.per-user=2"},
 		ask{"rtsp", "/a", 1, "ann", "", ""}, ask{"http", "/b/x.m3u8", 2, "ann", "", ""},
 		ask{"http", "/b/x.m3u8", 2, "ann", "", ""},
 		ask{"http", "/b/x.m3u8", 3, "ann", "", proxy.TooMany}, ask{"rtsp", "/a", 4, "ann", "", proxy.TooMany},
 		ask{"rtsp", "/a", 4, "bob", "", ""}, ask{"rtsp", "/a", 4, "", "", ""})
-	f([]string{"-admission.viewers=10", "-admission.class=gold=100,bronze=20"},
+	f([]string{"-admission.max-viewers=10", "-admission.class=gold=100,bronze=20"},
 		ask{"rtsp", "/a", 1, "", "bronze", ""}, ask{"rtsp", "/a", 2, "", "", ""},
 		ask{"rtsp", "/a", 3, "", "", proxy.Full},
 		ask{"rtsp", "/a", 3, "", "bronze", proxy.Full}, ask{"rtsp", "/a", 3, "", "nobody's", proxy.Full},
@@ -176,7 +176,7 @@ func TestGrantLimitsItsSubject(t *testing.T) {
 }
 
 func TestPeersAreNotCounted(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.max-viewers=1")
 	for range 3 {
 		v := proxytest.NewViewer("rtsp", "/a", 1)
 		v.Peer = true
@@ -191,7 +191,7 @@ func TestPeersAreNotCounted(t *testing.T) {
 }
 
 func TestRefusalsAreCounted(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.max-viewers=1")
 	for n := range 3 {
 		g.Admit(t.Context(), proxytest.NewViewer("rtsp", "/a", n)) //nolint:errcheck // only the counter matters
 	}
@@ -289,8 +289,9 @@ func counterValue(t *testing.T, c *prometheus.CounterVec, label string) float64 
 
 // If client certificates are verified, a viewer without one needs other credentials.
 func TestCertificatesAreCredentials(t *testing.T) {
-	g, err := New(Config{Options: Options{Window: time.Second, Cluster: "off", Carry: "cookie", Cookie: "c",
-		Realm: "Weir"}, Certificates: true,
+	g, err := New(Config{Options: Options{SessionTimeout: time.Second, Cluster: "off", TokenTransport: "cookie",
+		Cookie: "c",
+		Realm:  "Weir"}, Certificates: true,
 		Peers: proxy.Alone, Metrics: prometheus.NewRegistry(), Log: zap.NewNop()})
 	if err != nil {
 		t.Fatal(err)
@@ -334,7 +335,7 @@ func TestExpiredGrantStartsNoRTSPSession(t *testing.T) {
 }
 
 func TestOptionsRequestsTakeNoSlot(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.max-viewers=1")
 	for n := range 3 {
 		v := proxytest.NewViewer("http", "/a/x.m3u8", n)
 		v.Method = "OPTIONS"
@@ -346,7 +347,7 @@ func TestOptionsRequestsTakeNoSlot(t *testing.T) {
 
 // A client that receives only error responses holds a slot only while a request is open.
 func TestErrorResponsesKeepNoSlot(t *testing.T) {
-	g := newTestGate(t, "-admission.viewers=1")
+	g := newTestGate(t, "-admission.max-viewers=1")
 	admit := func(path string, n int) proxy.Ticket {
 		t.Helper()
 		ticket, err := g.admit(proxytest.NewViewer("http", path, n))
@@ -413,7 +414,7 @@ func TestDisconnectFreesContinuousSlot(t *testing.T) {
 			defer ticket.Close()
 			w.Header().Set("Content-Type", "video/mp2t")
 			w.Header().Set("Content-Length", length)
-		}})
+		}}, nil)
 		for i, path := range paths {
 			ctx, disconnect := context.WithCancel(proxy.WithViewer(t.Context(), proxytest.NewViewer("http", path, 1)))
 			if i == len(paths)-1 {
@@ -444,7 +445,8 @@ func TestPingWaitsForSlotLock(t *testing.T) {
 
 type panickingPeers struct{ fakePeer }
 
-func (panickingPeers) Told(string) iter.Seq2[string, []byte] { panic("injected") }
+func (panickingPeers) Told(string) iter.Seq2[string, []byte]     { panic("injected") }
+func (panickingPeers) Retained(string) iter.Seq2[string, []byte] { panic("injected") }
 
 func TestGossipPanicIsRecovered(t *testing.T) {
 	panics := proxytest.WatchPanics(t, proxy.ScopeCluster)

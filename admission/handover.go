@@ -20,6 +20,7 @@ type Handover struct {
 	Clients  []netip.Addr // sorted
 	Encoders []netip.Addr
 	Checkers []netip.Addr // of health
+	Sessions []uint64     // see whepSessions
 }
 
 // Handover returns the value of Config.Handover for the next process.
@@ -30,6 +31,7 @@ func (g *Gate) Handover() Handover {
 	slices.SortFunc(clients, netip.Addr.Compare)
 	return Handover{
 		IsListed: true, IsFull: g.isBusy(), Clients: clients, Encoders: g.encoders.Keys(), Checkers: g.checkers.Keys(),
+		Sessions: g.sessions.paths.Keys(),
 	}
 }
 
@@ -44,6 +46,9 @@ func (g *Gate) inherit(h *Handover) {
 	}
 	for _, a := range h.Checkers {
 		g.checkers.Add(a, struct{}{})
+	}
+	for _, id := range h.Sessions {
+		g.sessions.paths.Add(id, struct{}{})
 	}
 }
 

@@ -18,7 +18,7 @@ import (
 	"weir/proxy/traffic/roster"
 )
 
-// newTestGate returns a Gate configured with flags such as "-admission.viewers=2".
+// newTestGate returns a Gate configured with flags such as "-admission.max-viewers=2".
 func newTestGate(t testing.TB, flags ...string) *Gate {
 	t.Helper()
 	return newGateWithRoster(t, nil, flags...)

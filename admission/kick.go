@@ -5,17 +5,19 @@ import (
 	"net/netip"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"weir/admission/credentials"
 	"weir/proxy"
+	"weir/proxy/traffic/httprule"
 )
 
 // maxKicked bounds the list of disconnected viewers that may not reconnect yet. The oldest entry is evicted first.
 const maxKicked = 10_000
 
-// A viewerStatus is a viewer as listed by the admin API.
-type viewerStatus struct {
+// A ViewerStatus is a viewer as listed by the admin API.
+type ViewerStatus struct {
 	ID       string    `json:"id"` // unique on this node, and never reused
 	Address  string    `json:"address"`
 	User     string    `json:"user,omitempty"`
@@ -30,8 +32,8 @@ type viewerStatus struct {
 }
 
 // status returns the admin API entry for the slot. The slot table's mutex must be held.
-func (v *viewerSlot) status() viewerStatus {
-	return viewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream,
+func (v *viewerSlot) status() ViewerStatus {
+	return ViewerStatus{ID: formatID(v.id), Address: v.addr.String(), User: v.subject, Path: v.stream,
 		Protocol: v.protocol, Since: v.since, Bytes: v.total + v.sent.Load(), UserAgent: v.userAgent,
 		TokenID: v.token.id, TokenUntil: v.token.expiry()}
 }
@@ -50,6 +52,8 @@ type viewerFilter struct {
 	path    string // matches this path and everything below it
 	before  uint64 // if not 0, the list starts below this ID; the total ignores it
 
+	pathText, userText string // in lower case; a part of the listed path, and of the user
+
 	isConnected     bool // leaves out the HTTP viewers that are between two requests
 	omitsPublishers bool
 }
@@ -61,14 +65,24 @@ func (f *viewerFilter) matches(p *viewerSlot) bool {
 	if f.tokenID != "" && f.tokenID != p.token.id {
 		return false
 	}
+	if f.userText != "" && !strings.Contains(strings.ToLower(p.subject), f.userText) {
+		return false
+	}
+	if f.pathText != "" && !strings.Contains(strings.ToLower(httprule.RedactTokens(p.stream)), f.pathText) {
+		return false
+	}
 	isOfPath := func(o otherTitle) bool { return o.isCounted && o.title == f.path }
+	isBelowPath := func() bool {
+		path := credentials.PathPrefixes{f.path}
+		return path.Allows(p.stream) || path.Allows(httprule.RedactTokens(p.stream))
+	}
 	return (!f.prefix.IsValid() || f.prefix.Contains(p.addr.Unmap().WithZone(""))) &&
 		(f.user == "" || f.user == p.subject) &&
-		(f.path == "" || credentials.PathPrefixes{f.path}.Allows(p.stream) || slices.ContainsFunc(p.others, isOfPath))
+		(f.path == "" || isBelowPath() || slices.ContainsFunc(p.others, isOfPath))
 }
 
 // list returns up to limit viewers that match w, newest first, the number of matches, and whether more follow.
-func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus, total int, more bool) {
+func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []ViewerStatus, total int, more bool) {
 	st.mu.Lock()
 	all := slices.DeleteFunc(slices.Clone(st.slots), func(p *viewerSlot) bool { return !p.isCounted })
 	if w.isConnected {
@@ -81,16 +95,18 @@ func (st *viewerSlotTable) list(w viewerFilter, limit int) (list []viewerStatus,
 	slices.SortFunc(all, func(a, b *viewerSlot) int { return cmp.Compare(b.id, a.id) })
 	st.mu.Lock()
 	defer st.mu.Unlock()
-	list = []viewerStatus{}
+	list = []ViewerStatus{}
 	for _, p := range all[:min(limit, len(all))] {
-		list = append(list, p.status())
+		status := p.status()
+		status.Path = httprule.RedactTokens(status.Path)
+		list = append(list, status)
 	}
 	return list, total, len(all) > limit
 }
 
 // kick frees the slot with the given ID and blocks its viewer from that stream until the given time, because players
 // reconnect immediately. It returns the connections and responses that the caller must end.
-func (st *viewerSlotTable) kick(id string, until time.Time) (viewer viewerStatus, served []proxy.Stopper, ok bool) {
+func (st *viewerSlotTable) kick(id string, until time.Time) (viewer ViewerStatus, served []proxy.Stopper, ok bool) {
 	n, err := strconv.ParseUint(id, 36, 64)
 	st.mu.Lock()
 	defer st.mu.Unlock()
@@ -116,6 +132,25 @@ func (st *viewerSlotTable) block(key httpSlotKey, until time.Time) (served []pro
 		}
 	}
 	return served
+}
+
+// A BlockStatus is the block of a kicked viewer, as listed by the admin API.
+type BlockStatus struct {
+	Address string    `json:"address"` // for IPv6, a /64
+	User    string    `json:"user,omitempty"`
+	Path    string    `json:"path"`
+	Until   time.Time `json:"until"`
+}
+
+// unblock ends the blocks of all viewers in a prefix.
+func (st *viewerSlotTable) unblock(p netip.Prefix) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	for _, key := range st.kicked.Keys() {
+		if p.Contains(key.addr) {
+			st.kicked.Remove(key)
+		}
+	}
 }
 
 // evict frees a slot, and returns its connections and responses. st.mu must be held.

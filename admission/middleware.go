@@ -13,6 +13,7 @@ import (
 // it reach the next handler with their original ResponseWriter.
 type middleware struct {
 	next        proxy.Handler
+	hitter      proxy.FastHandler // next, if it is one
 	streams     *proxiedStreams
 	viewers     viewerTracker
 	pace        proxy.BitRate // 0 disables pacing
@@ -28,24 +29,24 @@ type middleware struct {
 type viewerTracker interface {
 	isPlaying(*proxy.Viewer) bool
 	beginPage(*proxy.Viewer) *pageRequest
+	refusePost(http.ResponseWriter, *http.Request, *proxy.Refusal)
+	whepSessions() whepSessions
 }
 
-// newMiddleware wraps next. The result is a proxy.FastHandler if next is one.
-func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, viewers viewerTracker) proxy.Handler {
+// newMiddleware wraps next. Its Hit may be called only if it has a hitter.
+func newMiddleware(next proxy.Handler, o *Options, s *proxiedStreams, viewers viewerTracker) *middleware {
 	w := &middleware{
-		next: next, streams: s, viewers: viewers, pace: o.Pace, burst: o.Burst,
+		next: next, streams: s, viewers: viewers, pace: o.DownloadRate, burst: o.DownloadBurst,
 		tokenParams: o.credentials().TokenParameters(), rules: o.rules,
 	}
-	switch o.Carry {
+	switch o.TokenTransport {
 	case "cookie":
 		w.cookie, w.tokenParam = o.Cookie, w.tokenParams[0]
 	case "query", "path":
 		w.tokenParam = w.tokenParams[0]
 	}
 	w.templates = newTemplateCache(w.tokenParam)
-	if h, ok := next.(proxy.FastHandler); ok {
-		return &fastMiddleware{w, h}
-	}
+	w.hitter, _ = next.(proxy.FastHandler)
 	return w
 }
 
@@ -56,22 +57,31 @@ func (m *middleware) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { m.next.
 func (m *middleware) ServeHTTP(rw http.ResponseWriter, r *http.Request) {
 	v := proxy.ViewerFrom(r.Context())
 	plan := m.planFor(v, r.Method, r.URL.Path, kindOf(v, r.URL.Path))
-	if plan.has(needsVODCheck) {
-		a := &vodOnlyWriter{ResponseWriter: rw, req: r}
+	if plan.has(needsOfferCheck) {
+		m.serveUnlistedPost(rw, r, &plan)
+		return
+	}
+	m.follow(rw, r, &plan)
+}
+
+// follow serves a request according to its plan.
+func (m *middleware) follow(rw http.ResponseWriter, r *http.Request, plan *responsePlan) {
+	if plan.has(needsVODCheck | needsEndlessCheck) {
+		a := &liveGuardWriter{ResponseWriter: rw, req: r}
 		defer a.recoverAbort()
 		rw = a
 	}
 	if plan.has(needsToken) {
-		m.serveWithToken(rw, r, &plan)
+		m.serveWithToken(rw, r, plan)
 		return
 	}
 	if plan.has(needsPageSlot) && !hasMediaSession(r) {
-		if page := m.viewers.beginPage(v); page != nil {
-			m.servePage(&pageWriter{ResponseWriter: rw, req: r, page: page}, r, &plan)
+		if page := m.viewers.beginPage(proxy.ViewerFrom(r.Context())); page != nil {
+			m.servePage(&pageWriter{ResponseWriter: rw, req: r, page: page}, r, plan)
 			return
 		}
 	}
-	m.serve(rw, r, &plan)
+	m.serve(rw, r, plan)
 }
 
 func (m *middleware) servePage(w *pageWriter, r *http.Request, plan *responsePlan) {
@@ -98,20 +108,12 @@ func (m *middleware) serve(rw http.ResponseWriter, r *http.Request, plan *respon
 func (m *middleware) newWriter(rw http.ResponseWriter, r *http.Request, plan *responsePlan) *responseWriter {
 	return &responseWriter{
 		ResponseWriter: rw, middleware: m, rc: http.NewResponseController(rw), req: r, kind: plan.kind, path: r.URL.Path,
-		parsePlaylist: plan.has(needsSample), canPace: plan.has(needsPacing), cookie: plan.cookie,
+		parsePlaylist: plan.has(needsSample), canPace: plan.has(needsPacing), cookie: plan.cookie, twin: plan.twin,
 	}
 }
 
-// A fastMiddleware is a middleware that also offers the proxy.FastHandler fast path.
-type fastMiddleware struct {
-	*middleware
-	hitter proxy.FastHandler
-}
-
-var _ proxy.FastHandler = (*fastMiddleware)(nil)
-
 // Hit implements proxy.FastHandler. A cached file that is named like a clip is an origin's, so its name gives its kind.
-func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
+func (m *middleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	method := http.MethodGet
 	if p.Head {
 		method = http.MethodHead
@@ -121,7 +123,7 @@ func (m *fastMiddleware) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 }
 
 // hit declines a response with any need that is not in fastNeeds.
-func (m *fastMiddleware) hit(p *proxy.FastRequest, plan *responsePlan) *proxy.FastResponse {
+func (m *middleware) hit(p *proxy.FastRequest, plan *responsePlan) *proxy.FastResponse {
 	switch {
 	case plan.has(^fastNeeds):
 		return nil
@@ -134,13 +136,13 @@ func (m *fastMiddleware) hit(p *proxy.FastRequest, plan *responsePlan) *proxy.Fa
 			return m.hitPage(p, page)
 		}
 	}
-	return p.OfferTo(m.hitter)
+	return m.hitter.Hit(p)
 }
 
 // hitManifest returns the next handler's response for a manifest, and samples its body when that is due. The request
 // that has fetched it may have had none, because it was a HEAD or got a 304.
-func (m *fastMiddleware) hitManifest(p *proxy.FastRequest) *proxy.FastResponse {
-	h := p.OfferTo(m.hitter)
+func (m *middleware) hitManifest(p *proxy.FastRequest) *proxy.FastResponse {
+	h := m.hitter.Hit(p)
 	if h != nil && !p.Viewer.Route.Exists && len(h.Body) > 0 && m.streams.declared.BeginSample(p.Path) {
 		defer m.streams.declared.EndSample()
 		m.streams.sampleHit(p.Path, h)

@@ -95,7 +95,8 @@ func TestWrapCookie(t *testing.T) {
 	g := &credentials.Grant{Token: "a.b", Path: "/live"}
 	f := func(what, path string, v proxy.Viewer, wantCookie bool, wantControl string, h http.HandlerFunc) {
 		t.Helper()
-		next := newMiddleware(handlerFunc{h}, &Options{Carry: "cookie", Cookie: "tok"}, newStreamIndex(), neverPlaying)
+		next := newMiddleware(handlerFunc{h}, &Options{TokenTransport: "cookie", Cookie: "tok"}, newStreamIndex(),
+			neverPlaying)
 		url := serveTCP(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			next.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &v)))
 		}))
@@ -140,7 +141,7 @@ func TestWrapCookie(t *testing.T) {
 }
 
 func TestUnknownNeedIsNoHit(t *testing.T) {
-	m := newMiddleware(&fakeFastHandler{}, &Options{}, newStreamIndex(), neverPlaying).(*fastMiddleware)
+	m := newMiddleware(&fakeFastHandler{}, &Options{}, newStreamIndex(), neverPlaying)
 	const unknown responseNeeds = 1 << 20
 	for needs, wantsHit := range map[responseNeeds]bool{0: true, needsPageSlot: true, unknown: false} {
 		h := m.hit(&proxy.FastRequest{Path: "/a/x.ts", Viewer: &proxy.Viewer{}}, &responsePlan{needs: needs})
@@ -160,12 +161,12 @@ func TestWrapHit(t *testing.T) {
 		if p.Viewer == nil {
 			p.Viewer = &proxy.Viewer{Grant: g}
 		}
-		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).(proxy.FastHandler).Hit(&p)
+		h := newMiddleware(hits, &o, newStreamIndex(), neverPlaying).Hit(&p)
 		if (h != nil) != want || (hits.n == 1) != want {
 			t.Errorf("%s: hit %v, %d requests", what, h != nil, hits.n)
 		}
 	}
-	with, pace := Options{Carry: "cookie", Cookie: "tok"}, Options{Pace: 1}
+	with, pace := Options{TokenTransport: "cookie", Cookie: "tok"}, Options{DownloadRate: 1}
 	f("playlist without a cookie", with, proxy.FastRequest{Path: "/a/x.m3u8"}, false)
 	f("page without a cookie", with, proxy.FastRequest{Path: "/a/", Head: true}, false)
 	f("playlist with a cookie", with, proxy.FastRequest{
@@ -179,7 +180,7 @@ func TestWrapHit(t *testing.T) {
 	f("a peer's", pace, proxy.FastRequest{Path: "/a/x.mp4", Viewer: &proxy.Viewer{Peer: true}}, true)
 	f("segment, paced", pace, proxy.FastRequest{Path: "/a/x.m4s"}, true)
 	f("playlist, paced", pace, proxy.FastRequest{Path: "/a/x.m3u8"}, true)
-	if _, ok := newMiddleware(handlerFunc{}, &Options{}, newStreamIndex(), neverPlaying).(proxy.FastHandler); ok {
+	if _, ok := newTestGate(t).Wrap(handlerFunc{}, nil).(proxy.FastHandler); ok {
 		t.Error("a Hitter around none")
 	}
 }
@@ -194,7 +195,7 @@ func TestHitsAreSampled(t *testing.T) {
 	f := func(header, body string, route proxy.Route, want bool) {
 		t.Helper()
 		hits, streams := &fakeFastHandler{}, newStreamIndex()
-		m := newMiddleware(hits, &Options{}, streams, neverPlaying).(proxy.FastHandler)
+		m := newMiddleware(hits, &Options{}, streams, neverPlaying)
 		for _, hit := range []proxy.FastResponse{
 			{Header: []byte("HTTP/1.1 304 Not Modified\r\n\r\n")},
 			{Header: []byte("HTTP/1.1 " + header + "\r\n\r\n"), Body: [][]byte{[]byte(body[:5]), []byte(body[5:])}},
@@ -250,11 +251,11 @@ func TestWrapWriters(t *testing.T) {
 		}}, &o, newStreamIndex(), neverPlaying)
 		h.ServeHTTP(rec, httptest.NewRequest("GET", path, nil))
 	}
-	f("/a/1.ts", false, Options{Pace: 1, Cookie: "tok"})
-	f("/a/x.js", false, Options{Pace: 1, Cookie: "tok"})
-	f("/a/x.html", false, Options{Pace: 1, Cookie: "tok"})
-	f("/a/x.mp4", false, Options{Carry: "cookie", Cookie: "tok"})
-	f("/a/x.mp4", true, Options{Pace: 1})
+	f("/a/1.ts", false, Options{DownloadRate: 1, Cookie: "tok"})
+	f("/a/x.js", false, Options{DownloadRate: 1, Cookie: "tok"})
+	f("/a/x.html", false, Options{DownloadRate: 1, Cookie: "tok"})
+	f("/a/x.mp4", false, Options{TokenTransport: "cookie", Cookie: "tok"})
+	f("/a/x.mp4", true, Options{DownloadRate: 1})
 	f("/a/x.m3u8", true, Options{})
 
 	url := serveTCP(t, wrapFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -266,7 +267,7 @@ func TestWrapWriters(t *testing.T) {
 		const response = "HTTP/1.1 200 OK\r\nContent-Length: 2\r\nConnection: close\r\n\r\nhi"
 		io.WriteString(c, response) //nolint:errcheck // the test checks what the client receives
 		c.Close()
-	}, Options{Pace: 1}))
+	}, Options{DownloadRate: 1}))
 	res, err := http.Get(url + "/a/x.mp4")
 	if err != nil {
 		t.Fatal(err)
@@ -329,7 +330,7 @@ func scriptedHandler(w http.ResponseWriter, r *http.Request) {
 
 // The client receives the same response with and without the middleware.
 func FuzzWrapIsTransparent(f *testing.F) {
-	h := wrapFunc(scriptedHandler, Options{Pace: 1e13, Burst: 1000})
+	h := wrapFunc(scriptedHandler, Options{DownloadRate: 1e13, DownloadBurst: 1000})
 	bare, wrap := serveQuietly(f, http.HandlerFunc(scriptedHandler)), serveQuietly(f, h)
 	tr := &http.Transport{DisableCompression: true}
 	f.Cleanup(tr.CloseIdleConnections)
@@ -384,7 +385,7 @@ func TestWrapPassesErrors(t *testing.T) {
 		if n, err := io.CopyN(w, bytes.NewReader(make([]byte, 1000)), 1000); n != 0 || err != broken {
 			t.Errorf("CopyN = %d, %v", n, err)
 		}
-	}, Options{Pace: 1e6})
+	}, Options{DownloadRate: 1e6})
 	for _, p := range []string{"/a.mp4", "/a.m3u8", "/a"} {
 		h.ServeHTTP(&brokenWriter{http.Header{}, broken}, httptest.NewRequest("GET", p, nil))
 	}
@@ -402,7 +403,7 @@ func (w *brokenWriter) Write([]byte) (int, error) { return 0, w.err }
 // The middleware should add no measurable cost to a segment request.
 func BenchmarkWrapPassthrough(b *testing.B) {
 	next := &fakeFastHandler{handlerFunc: handlerFunc{func(http.ResponseWriter, *http.Request) {}}}
-	w := newMiddleware(next, &Options{Pace: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
+	w := newMiddleware(next, &Options{DownloadRate: 1e6, Cookie: "tok"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Grant: &credentials.Grant{Token: "a.b", Path: "/live"}, Cookie: "tok=a.b"}
 	req := httptest.NewRequest("GET", "/live/cam/segment-000123.ts", nil)
 	req = req.WithContext(proxy.WithViewer(req.Context(), v))
@@ -427,8 +428,8 @@ func BenchmarkWrapPassthrough(b *testing.B) {
 		})
 	}
 	hit("bare", "/live/cam/segment-000123.ts", next)
-	hit("segment", "/live/cam/segment-000123.ts", w.(proxy.FastHandler))
-	hit("playlist", "/live/cam/index.m3u8", w.(proxy.FastHandler))
+	hit("segment", "/live/cam/segment-000123.ts", w)
+	hit("playlist", "/live/cam/index.m3u8", w)
 }
 
 // A playingFunc is a viewerTracker that takes no request for a page.
@@ -437,6 +438,10 @@ type playingFunc func(*proxy.Viewer) bool
 func (f playingFunc) isPlaying(v *proxy.Viewer) bool { return f(v) }
 
 func (playingFunc) beginPage(*proxy.Viewer) *pageRequest { return nil }
+
+func (playingFunc) refusePost(http.ResponseWriter, *http.Request, *proxy.Refusal) {}
+
+func (playingFunc) whepSessions() whepSessions { return whepSessions{} }
 
 var neverPlaying = playingFunc(func(*proxy.Viewer) bool { return false })
 
@@ -454,7 +459,7 @@ func TestCompressedPlaylistOfEachSession(t *testing.T) {
 	m := newMiddleware(handlerFunc{func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Encoding", "gzip")
 		io.WriteString(w, gzipped(strings.Replace(wrapMaster, "v/", session+"/", 1))) //nolint:errcheck // a recorder
-	}}, &Options{Carry: "query"}, s, neverPlaying)
+	}}, &Options{TokenTransport: "query"}, s, neverPlaying)
 	for _, session = range []string{"one", "two"} {
 		v := &proxy.Viewer{Path: "/a/m.m3u8", Target: "/a/m.m3u8?token=t", Grant: &credentials.Grant{Token: "t"}}
 		rec := httptest.NewRecorder()

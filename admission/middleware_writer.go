@@ -77,6 +77,7 @@ type responseWriter struct {
 	isSample      bool // the body describes its stream to operators, and is parsed even if it is large
 	canPace       bool
 	cookie        *http.Cookie // cookie to set; may be nil
+	twin          *http.Cookie // see twinOf
 
 	wroteHeader bool
 	length      int64
@@ -108,6 +109,9 @@ func (w *responseWriter) inspectHeader(code int) {
 	if w.cookie != nil &&
 		(code == http.StatusOK || code == http.StatusPartialContent || code == http.StatusNotModified) {
 		setCookie(h, w.cookie)
+		if w.twin != nil {
+			setCookie(h, w.twin)
+		}
 	}
 	if w.parsePlaylist && w.isReadable(code, h) {
 		isOwn := proxy.ViewerFrom(w.req.Context()).Route.Exists
@@ -188,6 +192,9 @@ func (w *responseWriter) finish() {
 		return
 	}
 	streams, coding := w.middleware.streams, w.Header().Get("Content-Encoding")
+	if manifest.DecodedSize(w.playlistBuf, coding) > int64(w.limit()) {
+		return
+	}
 	if manifest.IsGzip(coding) && !w.isSample && streams.isRepeated(w.path, w.playlistBuf) {
 		return
 	}

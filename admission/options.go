@@ -18,18 +18,19 @@ import (
 type Options struct {
 	// Limits on concurrent viewers: in total, per client (an IPv4 address or an IPv6 /64), per stream, and per
 	// authenticated user.
-	Viewers, PerClient, PerStream, PerSubject int
+	MaxViewers, PerClient, PerStream, PerUser int
 	// Limits on new viewers per second, in total and per client. The burst size is one second's worth.
 	Rate, ClientRate float64
 	// Bandwidth limits the total bitrate reserved for viewers.
 	Bandwidth proxy.BitRate
-	// Assume is the bitrate reserved for a viewer of a stream whose bitrate is unknown, and for a download.
-	Assume proxy.BitRate // default 2Mbit/s
-	// Classes gives the percentage of Viewers, PerStream and Bandwidth that each priority class may use, as in
+	// DefaultBitrate is the bitrate reserved for a viewer of a stream whose bitrate is unknown, and for a download.
+	DefaultBitrate proxy.BitRate // default 2Mbit/s
+	// Classes gives the percentage of MaxViewers, PerStream and Bandwidth that each priority class may use, as in
 	// "gold=100,silver=85". Viewers without a known class are in the lowest one.
 	Classes Classes
-	// Window is how long an HTTP viewer keeps its slot after its last request. It should span at least two segments.
-	Window time.Duration // default 30s
+	// SessionTimeout is how long an HTTP viewer keeps its slot after its last request. It should span at least two
+	// segments.
+	SessionTimeout time.Duration // default 30s
 	// Limits on open connections, in total and per client. Edges and trusted proxies have no per-client limit.
 	Connections, ClientConnections int
 	// ShedCPU, ShedMemory and ShedFiles are the percentages of CPU, memory and file descriptors in use at which new
@@ -55,11 +56,11 @@ type Options struct {
 	// Users is the path of the password file. Realm is the realm of Basic and Digest challenges.
 	Users, Realm string
 	// Hook is the URL of a MediaMTX-compatible external authentication server, and HookTimeout its request timeout.
-	// HookOpen allows all viewers while that server is down.
-	Hook        string
-	HookTimeout time.Duration
-	HookOpen    bool
-	// HookFormat is the protocol of Hook and PublishHook: "mediamtx" or empty, "forward", "nginx-rtmp" or "srs".
+	// HookFailOpen allows all viewers while that server is down.
+	Hook         string
+	HookTimeout  time.Duration
+	HookFailOpen bool
+	// HookFormat is the protocol of Hook and PublishHook: a value of -admission.hook-format, or empty.
 	HookFormat string
 	// PublishHook is the URL of the server for encoders. Without it, Hook decides, but only in MediaMTX's format.
 	PublishHook string
@@ -69,17 +70,18 @@ type Options struct {
 	AnonymousFrom StringList
 	// Tokens lists the query parameters that may carry a token.
 	Tokens StringList // default: token and jwt
-	// Carry selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query" (added to
-	// the URIs in playlists and manifests), "path" (like query, and a token may also begin the path), or "off".
-	Carry string // default cookie
+	// TokenTransport selects how a token in the URL of a playlist or page reaches segment requests: "cookie", "query"
+	// (added to the URIs in playlists and manifests), "path" (like query, and a token may also begin the path), or "off".
+	TokenTransport string // default cookie
 	// Cookie is the name of the cookie that carries a token.
 	Cookie string // default weir-token
 
 	// Cluster is "sum" to apply limits across all edges and to share bans, or "off".
 	Cluster string
-	// Pace limits the bitrate of each file download after its first Burst bytes. Live streams and segments are exempt.
-	Pace  proxy.BitRate
-	Burst proxy.Bytes // default 8MiB
+	// DownloadRate limits the bitrate of each file download after its first DownloadBurst bytes. Live streams and segments
+	// are exempt.
+	DownloadRate  proxy.BitRate
+	DownloadBurst proxy.Bytes // default 8MiB
 	// PerEdge limits the viewers that count at this edge, whatever Cluster is.
 	PerEdge int
 
@@ -99,7 +101,7 @@ func Flags(fs *flag.FlagSet) *Options {
 
 // limitFlags declares the flags that limit viewers and bandwidth.
 func (o *Options) limitFlags(fs *flag.FlagSet) {
-	fs.IntVar(&o.Viewers, "admission.viewers", 0, "maximum number of concurrent viewers. 0 means no limit")
+	fs.IntVar(&o.MaxViewers, "admission.max-viewers", 0, "maximum number of concurrent viewers. 0 means no limit")
 	fs.IntVar(&o.PerClient, "admission.per-client", 0,
 		"maximum concurrent viewers per client address (per /64 for IPv6). Clients behind one NAT share the limit; 0 "+
 			"means none")
@@ -107,30 +109,30 @@ func (o *Options) limitFlags(fs *flag.FlagSet) {
 		"maximum concurrent viewers at this edge, beside the limits of its cluster; see -cluster.redirect. 0 means no "+
 			"limit")
 	fs.IntVar(&o.PerStream, "admission.per-stream", 0, "maximum concurrent viewers per stream. 0 means no limit")
-	fs.IntVar(&o.PerSubject, "admission.per-subject", 0,
+	fs.IntVar(&o.PerUser, "admission.per-user", 0,
 		"maximum concurrent viewers per user name or token subject. 0 means no limit")
 	fs.Float64Var(&o.Rate, "admission.rate", 0, "maximum new viewers per second. 0 means no limit")
 	fs.Float64Var(&o.ClientRate, "admission.client-rate", 0,
 		"maximum new viewers per second from one client address (per /64 for IPv6). 0 means no limit")
 	fs.Var(&o.Bandwidth, "admission.bandwidth",
 		"total `rate` that may be reserved for viewers, such as 8Gbit/s. 0 means no limit")
-	o.Assume = 2e6
-	fs.Var(&o.Assume, "admission.assume",
+	o.DefaultBitrate = 2e6
+	fs.Var(&o.DefaultBitrate, "admission.default-bitrate",
 		"`rate` reserved from -admission.bandwidth for a download, and for a viewer until the bitrate of its stream "+
 			"is known")
 	fs.Var(&o.Classes, "admission.class",
 		"priority `classes`, each with the percentage of the viewer and bandwidth limits that it may use, such as "+
 			"gold=100,silver=85. Viewers whose credentials name no known class are in the lowest")
-	fs.DurationVar(&o.Window, "admission.window", 30*time.Second,
+	fs.DurationVar(&o.SessionTimeout, "admission.session-timeout", 30*time.Second,
 		"how long an HLS, DASH or download client keeps its viewer slot after its last request. It should span at "+
 			"least two segments")
 	fs.StringVar(&o.Cluster, "admission.cluster", "sum",
 		"`sum|off`: whether limits apply to the whole cluster, and edges share their bans")
-	fs.Var(&o.Pace, "admission.pace",
+	fs.Var(&o.DownloadRate, "admission.download-rate",
 		"maximum `rate` of each file download after -admission.download-burst; live streams and segments are "+
 			"exempt. 0 means no limit")
-	o.Burst = 8 << 20
-	fs.Var(&o.Burst, "admission.burst",
+	o.DownloadBurst = 8 << 20
+	fs.Var(&o.DownloadBurst, "admission.download-burst",
 		"`size` sent at full speed before -admission.download-rate applies to a download")
 }
 
@@ -174,7 +176,7 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 		"accepted JWT signature `algorithms`")
 	fs.StringVar(&o.JWTIssuer, "admission.jwt-issuer", "", "required iss claim of a JWT. Empty accepts any issuer")
 	fs.StringVar(&o.JWTAudience, "admission.jwt-audience", "",
-		"required aud claim of a JWT. Empty accepts any audience")
+		"required aud claim of a JWT. If empty, a token that has an audience needs a path claim")
 	fs.StringVar(&o.JWTPaths, "admission.jwt-paths", "optional",
 		"`optional|required`: whether a JWT must have a path, paths or mediamtx_permissions claim. If optional, a "+
 			"token without one can play every path")
@@ -187,13 +189,13 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 		"`URL` of an external authentication server. By default it receives the same JSON POST as from MediaMTX, and "+
 			"any 2xx response allows the viewer")
 	fs.StringVar(&o.HookFormat, "admission.hook-format", "mediamtx",
-		"`mediamtx|forward|nginx-rtmp|srs`: the requests and verdicts of the hooks. forward is for services behind "+
-			"nginx's auth_request, or the forward auth of Traefik and Caddy")
+		"`mediamtx|forward|nginx-rtmp|nginx-rtmp-get|srs`: the requests and verdicts of the hooks. forward is for "+
+			"services behind nginx's auth_request, or the forward auth of Traefik and Caddy")
 	fs.StringVar(&o.PublishHook, "admission.publish-hook", "",
 		"`URL` of the authentication server for encoders. Without it, -admission.hook decides about them, but only in "+
 			"the format mediamtx")
 	fs.DurationVar(&o.HookTimeout, "admission.hook-timeout", 2*time.Second, "timeout of a request to -admission.hook")
-	fs.BoolVar(&o.HookOpen, "admission.hook-open", false,
+	fs.BoolVar(&o.HookFailOpen, "admission.hook-fail-open", false,
 		"allow all viewers while -admission.hook is down: unreachable, timing out, or failing for several clients in "+
 			"a row")
 	fs.Var((*pathList)(&o.Anonymous), "admission.anonymous",
@@ -204,7 +206,7 @@ func (o *Options) credentialFlags(fs *flag.FlagSet) {
 	fs.Var(&o.Tokens, "admission.tokens",
 		"`names` of the query parameters that carry a token, which are not forwarded to origins; repeatable. The "+
 			"default is token and jwt")
-	fs.StringVar(&o.Carry, "admission.carry", "cookie",
+	fs.StringVar(&o.TokenTransport, "admission.token-transport", "cookie",
 		"`cookie|query|path|off`: how a token in the URL of a playlist or page reaches segment requests. For players "+
 			"without cookies, query adds it to the URIs in HLS playlists and DASH manifests, and path also accepts "+
 			"links that begin with /token=TOKEN/, whose playlists need no change")
@@ -223,8 +225,8 @@ func (o *Options) Validate() error {
 		flag string
 		n    int
 	}{
-		{"max-viewers", o.Viewers}, {"per-client", o.PerClient}, {"per-stream", o.PerStream},
-		{"per-user", o.PerSubject}, {"connections", o.Connections}, {"client-connections", o.ClientConnections},
+		{"max-viewers", o.MaxViewers}, {"per-client", o.PerClient}, {"per-stream", o.PerStream},
+		{"per-user", o.PerUser}, {"connections", o.Connections}, {"client-connections", o.ClientConnections},
 		{"ban", o.Ban}, {"per-edge", o.PerEdge},
 	} {
 		bad(n.n < 0, "-admission.%s %d: must not be negative", n.flag, n.n)
@@ -239,12 +241,12 @@ func (o *Options) Validate() error {
 	bad(!(o.ClientRate >= 0), "-admission.client-rate %v: must not be negative", o.ClientRate)
 	bad(o.Bandwidth > 0 && o.Bandwidth < 1000,
 		"-admission.bandwidth %v: too low for any viewer; did you mean %d Mbit/s?", o.Bandwidth, int64(o.Bandwidth))
-	bad(o.Window < time.Second, "-admission.session-timeout %v: must be at least 1s", o.Window)
+	bad(o.SessionTimeout < time.Second, "-admission.session-timeout %v: must be at least 1s", o.SessionTimeout)
 	bad(o.Hook+o.PublishHook != "" && o.HookTimeout <= 0,
 		"-admission.hook-timeout %v: must be more than 0", o.HookTimeout)
 	bad(o.Cluster != "off" && o.Cluster != "sum", "-admission.cluster %q: must be off or sum", o.Cluster)
-	bad(!slices.Contains([]string{"cookie", "query", "path", "off"}, o.Carry),
-		"-admission.token-transport %q: must be cookie, query, path or off", o.Carry)
+	bad(!slices.Contains([]string{"cookie", "query", "path", "off"}, o.TokenTransport),
+		"-admission.token-transport %q: must be cookie, query, path or off", o.TokenTransport)
 	bad(o.JWTPaths != "" && o.JWTPaths != "optional" && o.JWTPaths != "required",
 		"-admission.jwt-paths %q: must be optional or required", o.JWTPaths)
 	bad(o.Cookie == "" || strings.ContainsAny(o.Cookie, "=;, \t\""), "-admission.cookie %q: invalid cookie name",
@@ -267,9 +269,9 @@ func (o *Options) credentials() *credentials.Options {
 	c := &credentials.Options{
 		Keys: o.Keys, JWT: o.JWT, JWTAlgorithms: o.JWTAlgorithms, JWTIssuer: o.JWTIssuer, JWTAudience: o.JWTAudience,
 		JWTPaths: o.JWTPaths, HookFormat: o.HookFormat, PublishHook: o.PublishHook,
-		Users: o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookOpen: o.HookOpen,
+		Users: o.Users, Realm: o.Realm, Hook: o.Hook, HookTimeout: o.HookTimeout, HookFailOpen: o.HookFailOpen,
 		Certificates: o.certificates, Tokens: o.Tokens, Cookie: o.Cookie, Trusted: o.trusted,
-		HasPathTokens: o.Carry == "path",
+		HasPathTokens: o.TokenTransport == "path",
 	}
 	for _, p := range o.Anonymous {
 		if clean, err := proxy.CleanPath(p); err == nil {

@@ -11,7 +11,6 @@ import (
 	"weir/admission/addresses"
 	"weir/admission/internal/shed"
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // maxPrioritized bounds the remembered addresses of encoders, of health checks, and of delayed handshakes.
@@ -29,8 +28,6 @@ var errMustWait = &proxy.Refusal{Reason: proxy.Overloaded}
 
 // errGaveUp is the result for a client that has left while it waited.
 var errGaveUp = refuse(proxy.Overloaded, "the client has stopped waiting for cpu")
-
-var _ optional.ConnPrioritizer = (*Gate)(nil)
 
 // checkNewViewer applies load shedding, pacing and rate limits. It is called for each new viewer that is within the
 // viewer and bandwidth limits.
@@ -84,7 +81,7 @@ func (g *Gate) awaitCPU(ctx context.Context, a netip.Addr) error {
 
 func (g *Gate) observeWait(began time.Time) { g.waits.Observe(time.Since(began).Seconds()) }
 
-// AwaitHandshake implements [optional.ConnPrioritizer].
+// AwaitHandshake implements front.ConnPrioritizer.
 func (g *Gate) AwaitHandshake(ctx context.Context, a netip.Addr) error {
 	if g.hasPriority(a) || g.shedder.Handshakes.TryTake() {
 		g.handshakeWaits.Remove(a)
@@ -99,10 +96,10 @@ func (g *Gate) AwaitHandshake(ctx context.Context, a netip.Addr) error {
 	return nil
 }
 
-// HasViewer implements [optional.ConnPrioritizer].
+// HasViewer implements front.ConnPrioritizer.
 func (g *Gate) HasViewer(a netip.Addr) bool { return g.slots.hasClient(addresses.Client(a)) }
 
-// NoteHealthCheck implements [optional.ConnPrioritizer].
+// NoteHealthCheck implements front.ConnPrioritizer.
 func (g *Gate) NoteHealthCheck(a netip.Addr) { g.checkers.Add(addresses.Client(a), struct{}{}) }
 
 // hasPriority reports whether the connections of an address come before those of newcomers.

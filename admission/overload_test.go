@@ -173,7 +173,7 @@ func TestPlayingViewersComeFirst(t *testing.T) {
 
 func TestEncoderOfWatchedStreamIsAdmitted(t *testing.T) {
 	for flag, reason := range map[string]proxy.Reason{
-		"viewers=1": proxy.Full, "rate=0.01": proxy.TooFast, "shed-cpu=10": proxy.Overloaded,
+		"max-viewers=1": proxy.Full, "rate=0.01": proxy.TooFast, "shed-cpu=10": proxy.Overloaded,
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			g := newTestGate(t, "-admission."+flag)

@@ -58,8 +58,8 @@ func TestPacerFor(t *testing.T) {
 func TestPaceNumbered(t *testing.T) {
 	f := func(path string, watches, want bool) {
 		t.Helper()
-		w := newMiddleware(handlerFunc{}, &Options{Pace: 1e6}, newStreamIndex(),
-			playingFunc(func(*proxy.Viewer) bool { return watches })).(*middleware)
+		w := newMiddleware(handlerFunc{}, &Options{DownloadRate: 1e6}, newStreamIndex(),
+			playingFunc(func(*proxy.Viewer) bool { return watches }))
 		if got := w.canPace(&proxy.Viewer{}, playlist.Of(path)); got != want {
 			t.Errorf("%s, watches %v: paced %v", path, watches, got)
 		}
@@ -74,7 +74,7 @@ func TestPaceNumbered(t *testing.T) {
 // A chunk reaches the viewer before the pause that follows it, however small it is.
 func TestPacedChunksAreFlushed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := newMiddleware(handlerFunc{}, &Options{Pace: 100e3, Burst: 1}, newStreamIndex(), neverPlaying).(*middleware)
+		m := newMiddleware(handlerFunc{}, &Options{DownloadRate: 100e3, DownloadBurst: 1}, newStreamIndex(), neverPlaying)
 		rec := httptest.NewRecorder()
 		plan := m.planFor(&proxy.Viewer{}, http.MethodGet, "/movie.mp4", playlist.Download)
 		w := m.newWriter(rec, httptest.NewRequest(http.MethodGet, "/movie.mp4", nil), &plan)
@@ -175,7 +175,7 @@ func TestPacePausedViewer(t *testing.T) {
 		const perSecond = 1_000_000
 		done := make(chan error, 1)
 		c := pipeClient(t, wrapFunc(downloadHandler(100*perSecond, 256<<10, time.Minute, done),
-			Options{Pace: 8 * perSecond, Burst: 1 << 20}), false)
+			Options{DownloadRate: 8 * perSecond, DownloadBurst: 1 << 20}), false)
 		body := getFrom(t, c, "/movie.mp4").Body
 		read := func(n int64) time.Duration {
 			start := time.Now()
@@ -206,7 +206,7 @@ func TestPaceViewerLeaves(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			done := make(chan error, 1)
-			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{Pace: 8 * 10}),
+			c := pipeClient(t, wrapFunc(downloadHandler(100_000, 64<<10, time.Minute, done), Options{DownloadRate: 8 * 10}),
 				http2)
 			body := getFrom(t, c, "/movie.mp4").Body
 			if _, err := io.CopyN(io.Discard, body, 1000); err != nil {
@@ -234,7 +234,7 @@ func TestOnlyDownloadsArePaced(t *testing.T) {
 					w.Header().Set("Content-Length", strconv.Itoa(length))
 				}
 				w.Write(make([]byte, 1_000_000)) //nolint:errcheck // the test checks what the client receives
-			}, Options{Pace: 8000, Burst: 1000})
+			}, Options{DownloadRate: 8000, DownloadBurst: 1000})
 			c := pipeClient(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				h.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Peer: peer})))
 			}), false)
@@ -292,7 +292,7 @@ func TestPaceKeepsSendfile(t *testing.T) {
 		if n, err := io.CopyN(w, f, 1<<20); n != 1<<20 || err != nil {
 			t.Errorf("%d bytes, %v", n, err)
 		}
-	}, Options{Pace: 8e12, Burst: 100 << 10})
+	}, Options{DownloadRate: 8e12, DownloadBurst: 100 << 10})
 	req, _ := http.NewRequest("GET", "/movie.mp4", nil)
 	h.ServeHTTP(out, req)
 	if out.bytes != 1<<20 || out.writes != 0 || out.pieces < 10 || out.largest > 100<<10 {
@@ -315,7 +315,7 @@ func TestPaceShortReaders(t *testing.T) {
 					t.Fatalf("%d bytes in %v, want %v", sent, took, want)
 				}
 			}
-		}, Options{Pace: 8 * perSecond, Burst: burst})
+		}, Options{DownloadRate: 8 * perSecond, DownloadBurst: burst})
 		h.ServeHTTP(httptest.NewRecorder(), httptest.NewRequest("GET", "/movie.mp4", nil))
 	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/playlist"
-	"weir/proxy/monitor/stream"
 )
 
 // A name does not show whether a file is a page: radio streams have no extension, and some segments are named like
@@ -83,7 +82,7 @@ func (r *pageRequest) admit(ctx context.Context) (proxy.Ticket, error) {
 		t.current, err = g.takeSlot(ctx, r.viewer, g.identifyPages)
 	}
 	if errors.Is(err, errHasStream) {
-		t.current = slotlessTicket{}
+		t.current = proxy.NoSlot{}
 		isNew = false
 	} else if err != nil {
 		return nil, err
@@ -234,8 +233,6 @@ type pageTicket struct {
 	rate     *proxy.BitRate // nil unless one is declared
 }
 
-var _ stream.CacheMeter = (*pageTicket)(nil)
-
 func (t *pageTicket) get() proxy.Ticket {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -283,15 +280,14 @@ func (t *pageTicket) Sent(n int) { t.get().Sent(n) }
 // Failed implements proxy.Ticket.
 func (t *pageTicket) Failed() { t.get().Failed() }
 
-// CountDelivery serves proxy.CountDelivery.
-func (t *pageTicket) CountDelivery(d proxy.Delivery) { proxy.CountDelivery(t.get(), d) }
+// CountDelivery implements proxy.Ticket.
+func (t *pageTicket) CountDelivery(d proxy.Delivery) { t.get().CountDelivery(d) }
 
-// CountCached implements stream.CacheMeter.
-func (t *pageTicket) CountCached(sent, filled int64) {
-	if meter, ok := t.get().(stream.CacheMeter); ok {
-		meter.CountCached(sent, filled)
-	}
-}
+// CountCached implements proxy.Ticket.
+func (t *pageTicket) CountCached(sent, filled int64) { t.get().CountCached(sent, filled) }
+
+// RecordLag implements proxy.Ticket.
+func (t *pageTicket) RecordLag() { t.get().RecordLag() }
 
 // Close implements proxy.Ticket.
 func (t *pageTicket) Close() {

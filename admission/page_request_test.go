@@ -31,7 +31,7 @@ type site struct {
 
 func newSite(t *testing.T, g *Gate) *site {
 	s := &site{Gate: g, t: t}
-	s.handler = s.Wrap(&siteMode{site: s})
+	s.handler = s.Wrap(&siteMode{site: s}, nil)
 	return s
 }
 
@@ -151,7 +151,7 @@ const (
 )
 
 func TestVisitorCountsOnce(t *testing.T) {
-	withSite(t, []string{"-admission.viewers=2", "-admission.per-client=1", "-admission.per-stream=1"}, func(s *site) {
+	withSite(t, []string{"-admission.max-viewers=2", "-admission.per-client=1", "-admission.per-stream=1"}, func(s *site) {
 		browse := func(client int) {
 			for n, target := range []string{
 				poster, "/?type=text/html", "/app.js?type=text/javascript&length=2", "/api?type=application/json",
@@ -181,7 +181,7 @@ func TestPagesDoNotProlongAStream(t *testing.T) {
 	withSite(t, nil, func(s *site) {
 		s.want(http.StatusOK, 1, film)
 		for range 3 {
-			advance(s.o.Window / 2)
+			advance(s.o.SessionTimeout / 2)
 			s.slots.sample(time.Now())
 			s.want(http.StatusOK, 1, poster)
 		}
@@ -190,7 +190,7 @@ func TestPagesDoNotProlongAStream(t *testing.T) {
 }
 
 func TestPagesCountTowardNoUser(t *testing.T) {
-	withSite(t, []string{"-admission.per-subject=1"}, func(s *site) {
+	withSite(t, []string{"-admission.per-user=1"}, func(s *site) {
 		s.want(http.StatusOK, 1, poster+"&user=anna")
 		s.want(http.StatusOK, 2, film+"&user=anna")
 		s.want(http.StatusOK, 3, poster+"&user=anna")
@@ -199,7 +199,7 @@ func TestPagesCountTowardNoUser(t *testing.T) {
 }
 
 func TestVisitorKeepsItsPlaceIfItsStreamIsMissing(t *testing.T) {
-	withSite(t, []string{"-admission.viewers=1"}, func(s *site) {
+	withSite(t, []string{"-admission.max-viewers=1"}, func(s *site) {
 		s.want(http.StatusOK, 1, poster)
 		s.want(http.StatusNotFound, 1, "/live/index.m3u8?missing")
 		s.want(http.StatusServiceUnavailable, 2, poster)
@@ -239,7 +239,7 @@ func TestPosterThatItsStreamOvertakesTakesNoSlot(t *testing.T) {
 }
 
 func TestVisitorCountsOnceInACluster(t *testing.T) {
-	withRosters(t, 2, false, []string{"-admission.viewers=1"}, func(t *testing.T, c *rosterCluster) {
+	withRosters(t, 2, false, []string{"-admission.max-viewers=1"}, func(t *testing.T, c *rosterCluster) {
 		sites := []*site{newSite(t, c.edges[0].Gate), newSite(t, c.edges[1].Gate)}
 		for n, target := range []string{poster, film, poster} {
 			sites[n%2].want(http.StatusOK, 1, target)
@@ -379,7 +379,7 @@ func TestBegunDocumentFinishesAtALimit(t *testing.T) {
 		"type=text/html&pause=11s&head=FLV%01":      cut,
 		"type=text/plain&size=6":                    cut,
 	} {
-		withSite(t, []string{"-admission.per-client=1", "-admission.window=5m"}, func(s *site) {
+		withSite(t, []string{"-admission.per-client=1", "-admission.session-timeout=5m"}, func(s *site) {
 			s.want(http.StatusOK, 1, film)
 			s.want(want, 1, "/xmltv.php?"+query)
 			s.wantSlots(map[string]int{"/films/a.mp4": 1})

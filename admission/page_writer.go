@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // hasMediaSession reports whether a request opens a session or sends media, whatever its response is.
@@ -185,18 +184,13 @@ func recordCut(w http.ResponseWriter, r *proxy.Refusal) {
 	if r.Reason == proxy.Redirected {
 		r = refuse(proxy.Full, "this edge has no room, and the response has begun")
 	}
-	switch w := w.(type) {
-	case optional.RefusalRecorder[*proxy.Refusal]:
-		w.RecordRefusal(r)
-	case optional.Unwrapper:
-		recordCut(w.Unwrap(), r)
-	}
+	r.Record(w)
 }
 
 // hitPage is the pageWriter of the fast path. It leaves a refusal to ServeHTTP.
-func (m *fastMiddleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy.FastResponse {
+func (m *middleware) hitPage(p *proxy.FastRequest, page *pageRequest) *proxy.FastResponse {
 	defer page.end()
-	h := p.OfferTo(m.hitter)
+	h := m.hitter.Hit(p)
 	if h == nil {
 		return nil
 	}

@@ -11,15 +11,17 @@ import (
 type responseNeeds uint
 
 const (
-	needsVODCheck responseNeeds = 1 << iota // it is refused if it may be live
-	needsToken                              // the viewer's token goes into its URIs
-	needsPageSlot                           // it may be a page, which takes no slot of a stream
-	needsSample                             // it is a manifest, which may be read to learn the files of its stream
-	needsPacing                             // it may be a download
-	needsCookie                             // it sets the token cookie
+	needsVODCheck     responseNeeds = 1 << iota // it is refused if it may be live
+	needsToken                                  // the viewer's token goes into its URIs
+	needsPageSlot                               // it may be a page, which takes no slot of a stream
+	needsSample                                 // it is a manifest, which may be read to learn the files of its stream
+	needsPacing                                 // it may be a download
+	needsEndlessCheck                           // see proxy.Viewer.EndlessCheck; a hit has a length
+	needsCookie                                 // it sets the token cookie
+	needsOfferCheck                             // the request is refused if its body offers media
 
 	// fastNeeds are those that the fast path can meet. It leaves all others to ServeHTTP.
-	fastNeeds = needsToken | needsPageSlot | needsSample
+	fastNeeds = needsToken | needsPageSlot | needsSample | needsEndlessCheck
 )
 
 // A responsePlan says what a response needs. ServeHTTP and Hit both follow it.
@@ -28,6 +30,7 @@ type responsePlan struct {
 	kind   playlist.Kind
 	token  string       // with needsToken
 	cookie *http.Cookie // with needsCookie
+	twin   *http.Cookie // see twinOf
 }
 
 // has reports whether the response has any of the needs.
@@ -39,6 +42,9 @@ func (m *middleware) planFor(v *proxy.Viewer, method, path string, k playlist.Ki
 	isGet := method == http.MethodGet
 	if v.Recorded {
 		p.needs |= needsVODCheck
+	}
+	if v.EndlessCheck != nil {
+		p.needs |= needsEndlessCheck
 	}
 	if p.token != "" {
 		p.needs |= needsToken
@@ -52,8 +58,13 @@ func (m *middleware) planFor(v *proxy.Viewer, method, path string, k playlist.Ki
 	if isGet && m.canPace(v, k) {
 		p.needs |= needsPacing
 	}
+	isOwnWHEP := v.Route.Kind == proxy.RouteWebRTC && v.Route.Exists
+	if v.MayNotPublish && method == http.MethodPost && !isOwnWHEP {
+		p.needs |= needsOfferCheck
+	}
 	if p.cookie != nil {
 		p.needs |= needsCookie
+		p.twin = twinOf(p.cookie, v)
 	}
 	return p
 }
@@ -67,9 +78,9 @@ func kindOf(v *proxy.Viewer, path string) playlist.Kind {
 	return playlist.Of(path)
 }
 
-// canPace reports whether the request may be for a file download, whose bitrate Options.Pace limits. pacerFor makes the
-// final decision from the response header. A numbered file such as clip7.mp4 is a segment, not a download, if the
-// viewer is playing the stream in its folder. Requests from other edges are not paced, because they pace their own
+// canPace reports whether the request may be for a file download, whose bitrate Options.DownloadRate limits. pacerFor
+// makes the final decision from the response header. A numbered file such as clip7.mp4 is a segment, not a download, if
+// the viewer is playing the stream in its folder. Requests from other edges are not paced, because they pace their own
 // viewers.
 func (m *middleware) canPace(v *proxy.Viewer, k playlist.Kind) bool {
 	return m.pace > 0 && (isStandalone(k) || k == playlist.Unknown) && !v.Peer &&

@@ -132,7 +132,7 @@ func (m *middleware) hasNoTransformRule(r *http.Request) bool {
 const maxFastRewrite = 16 << 10
 
 // hitWithToken is serveWithToken for the fast path.
-func (m *fastMiddleware) hitWithToken(p *proxy.FastRequest, token string) *proxy.FastResponse {
+func (m *middleware) hitWithToken(p *proxy.FastRequest, token string) *proxy.FastResponse {
 	if p.Head || len(token) > maxCookie {
 		return nil
 	}

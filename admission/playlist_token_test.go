@@ -94,7 +94,7 @@ func serveLongPlaylist(t *testing.T, path, text string, pieceSize int) *httptest
 		for piece := range slices.Chunk([]byte(text), pieceSize) {
 			w.Write(piece)
 		}
-	}), &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
+	}), &Options{TokenTransport: "query"}, newStreamIndex(), neverPlaying)
 	v := &proxy.Viewer{Path: path, Target: path + "?token=x.y", Grant: &credentials.Grant{Token: "x.y"}}
 	rec := httptest.NewRecorder()
 	w.ServeHTTP(rec, httptest.NewRequest("GET", path, nil).WithContext(proxy.WithViewer(t.Context(), v)))
@@ -156,7 +156,7 @@ func TestPlaylistTokenRewriting(t *testing.T) {
 		io.WriteString(w, text)
 	})
 	g := &credentials.Grant{Token: "x.y"}
-	w := newMiddleware(chain, &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
+	w := newMiddleware(chain, &Options{TokenTransport: "query"}, newStreamIndex(), neverPlaying)
 	f := func(method, path, query string, code int, want string) {
 		t.Helper()
 		v := &proxy.Viewer{Path: path, Target: path + query, Grant: g}
@@ -194,7 +194,7 @@ func (modeFunc) ServeRTSP(context.Context, *proxy.RTSPConn)         {}
 
 func TestTokenThatFitsNoCookieIsAddedToURIs(t *testing.T) {
 	w := newMiddleware(modeFunc(func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("a.ts\n")) }),
-		&Options{Carry: "cookie", Cookie: "c"}, newStreamIndex(), neverPlaying)
+		&Options{TokenTransport: "cookie", Cookie: "c"}, newStreamIndex(), neverPlaying)
 	for size, isInURIs := range map[int]bool{maxCookie - 1: false, maxCookie: true} {
 		token := strings.Repeat("x", size)
 		v := &proxy.Viewer{Target: "/a.m3u8?token=" + token, Grant: &credentials.Grant{Token: token, Path: "/"}}

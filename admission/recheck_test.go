@@ -57,7 +57,7 @@ func TestDeniedViewersAreDisconnected(t *testing.T) {
 	deny := filepath.Join(t.TempDir(), "deny")
 	replaceFile(t, deny, "# nobody\n")
 	synctest.Test(t, func(t *testing.T) {
-		g := newTestGate(t, "-admission.deny="+deny, "-admission.window=5m")
+		g := newTestGate(t, "-admission.deny="+deny, "-admission.session-timeout=5m")
 		defer startGate(g)()
 		rtsp, session := admitWithStopper(t, g, proxytest.NewViewer("rtsp", "/cam", 1))
 		movie, download := admitWithStopper(t, g, proxytest.NewViewer("http", "/movie.mp4", 1))

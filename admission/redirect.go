@@ -49,8 +49,8 @@ func (st *viewerSlotTable) room(class string) int {
 	share := func(limit int) int { return cmp.Or(int(st.o.Classes.share(class, int64(limit))), unlimitedRoom) }
 	room := share(st.o.PerEdge) - (st.counted - st.publishers)
 	if st.o.Cluster == "off" {
-		room = min(room, share(st.o.Viewers)-st.counted)
-		if st.checkBandwidth(class, 0, st.o.Assume) != nil {
+		room = min(room, share(st.o.MaxViewers)-st.counted)
+		if st.checkBandwidth(class, 0, st.o.DefaultBitrate) != nil {
 			return 0
 		}
 	}
@@ -114,7 +114,7 @@ func (g *Gate) needsOtherEdge(id *viewerIdentity) bool {
 func (g *Gate) playsAt(k httpSlotKey) string {
 	last, _ := g.redirects.recent.Peek(k.rosterID())
 	mayBePlaying := g.slots.roster == nil || g.slots.isInRoster(k) // with -admission.cluster off, that is unknown
-	if !mayBePlaying || time.Since(last.at) > g.policy().o.Window {
+	if !mayBePlaying || time.Since(last.at) > g.policy().o.SessionTimeout {
 		return ""
 	}
 	return last.edge
@@ -128,7 +128,7 @@ func (g *Gate) redirectHTTP(ctx context.Context, v *proxy.Viewer, mayBeNew bool)
 	}
 	id := g.identify(v)
 	edge, needsEdge := g.playsAt(id.key), mayBeNew && g.needsOtherEdge(&id)
-	if proxy.IsTrialAdmit(ctx) && (edge != "" || needsEdge) {
+	if v.IsTrial && (edge != "" || needsEdge) {
 		return errWouldRedirect
 	}
 	redirect := g.redirectTo(edge, v)

@@ -90,8 +90,8 @@ func TestWhenViewersAreRedirected(t *testing.T) {
 	nothing := func(_, _ *rosterEdge) {}
 	f("room", "", nothing)
 	f("full", proxy.Redirected, nothing, one)
-	f("local limit", proxy.Redirected, nothing, "-admission.viewers=1", "-admission.cluster=off")
-	f("cluster's limit", proxy.Full, nothing, one, "-admission.viewers=1")
+	f("local limit", proxy.Redirected, nothing, "-admission.max-viewers=1", "-admission.cluster=off")
+	f("cluster's limit", proxy.Full, nothing, one, "-admission.max-viewers=1")
 	f("draining", proxy.Redirected, func(a, _ *rosterEdge) { a.draining.Store(true) })
 	f("stopping", proxy.Redirected, func(a, _ *rosterEdge) { a.roster.Leave() })
 	f("overloaded", proxy.Redirected, func(a, _ *rosterEdge) { a.isOverloaded.Store(true) })

@@ -8,8 +8,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 	"weir/proxy/traffic/roster"
 )
 
@@ -125,14 +123,10 @@ func (v *viewerSlot) Failed() {
 	v.failed++
 }
 
-var _ optional.DeliveryCounter[proxy.Delivery] = (*viewerSlot)(nil)
-
-// CountDelivery serves proxy.CountDelivery.
+// CountDelivery implements proxy.Ticket.
 func (v *viewerSlot) CountDelivery(d proxy.Delivery) { v.deliveries[d].Add(1) }
 
-var _ stream.CacheMeter = (*viewerSlot)(nil)
-
-// CountCached implements stream.CacheMeter.
+// CountCached implements proxy.Ticket.
 func (v *viewerSlot) CountCached(sent, filled int64) {
 	v.cached.Add(sent)
 	if filled > 0 {
@@ -140,8 +134,8 @@ func (v *viewerSlot) CountCached(sent, filled int64) {
 	}
 }
 
-// Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.Window if any of
-// its requests has succeeded.
+// Close implements proxy.Ticket. An RTSP slot is freed immediately. An HTTP slot is kept for Options.SessionTimeout if
+// any of its requests has succeeded.
 func (v *viewerSlot) Close() {
 	if v.key != (httpSlotKey{}) {
 		v.table.endRequest(v)
@@ -173,7 +167,7 @@ func (g *Gate) PlayingSince(v *proxy.Viewer) (since time.Time, isPlaying bool) {
 }
 
 // A connectionTicket is the ticket of a response that lasts as long as its connection. No further request follows, so
-// it does not keep the slot for Options.Window.
+// it does not keep the slot for Options.SessionTimeout.
 type connectionTicket struct{ proxy.Ticket }
 
 func (connectionTicket) Failed() {}
@@ -182,14 +176,6 @@ func (t connectionTicket) Close() {
 	t.Ticket.Failed()
 	t.Ticket.Close()
 }
-
-// A slotlessTicket is the ticket of a request that takes no slot.
-type slotlessTicket struct{}
-
-func (slotlessTicket) Declare(proxy.BitRate) error { return nil }
-func (slotlessTicket) Sent(int)                    {}
-func (slotlessTicket) Failed()                     {}
-func (slotlessTicket) Close()                      {}
 
 // A requestTicket is the ticket of a long-lived HTTP request. The viewer's slot keeps a list of these tickets, so that
 // the requests can be aborted. Short requests use the slot itself as their ticket, which avoids an allocation.

@@ -71,7 +71,7 @@ func (st *viewerSlotTable) requestRate(id *viewerIdentity) proxy.BitRate {
 	if !id.download {
 		return st.estimateRate(id.stream, id.rate)
 	}
-	rate := cmp.Or(st.o.Pace, id.rate, st.o.Assume)
+	rate := cmp.Or(st.o.DownloadRate, id.rate, st.o.DefaultBitrate)
 	if limit := st.bandwidthLimit(id.class); limit > 0 {
 		rate = min(rate, limit/downloadShare)
 	}
@@ -187,8 +187,8 @@ func (st *viewerSlotTable) bandwidthLimit(class string) proxy.BitRate {
 	return proxy.BitRate(st.o.Classes.share(class, int64(st.o.Bandwidth)))
 }
 
-// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.Assume. st.mu
-// must be held.
+// estimateRate returns rate if it is known, or else the measured bitrate of the stream, or else Options.DefaultBitrate.
+// st.mu must be held.
 func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy.BitRate {
 	if rate > 0 {
 		return rate
@@ -196,7 +196,7 @@ func (st *viewerSlotTable) estimateRate(stream string, rate proxy.BitRate) proxy
 	if s := st.streams[stream]; s != nil && s.rate > 0 {
 		return s.rate
 	}
-	return st.o.Assume
+	return st.o.DefaultBitrate
 }
 
 // declare reserves bandwidth for slot p at its stream's declared bitrate, or at an estimate if rate is 0. It returns a
@@ -223,7 +223,7 @@ func (st *viewerSlotTable) declare(p *viewerSlot, rate proxy.BitRate) error {
 // known. st.mu must be held.
 func (st *viewerSlotTable) raiseEstimates(p *viewerSlot, rate proxy.BitRate) {
 	s := st.streams[p.stream]
-	if s.rate > 0 || s.slots == 1 || rate <= st.o.Assume {
+	if s.rate > 0 || s.slots == 1 || rate <= st.o.DefaultBitrate {
 		return
 	}
 	s.rate = rate

@@ -7,7 +7,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/optional"
 )
 
 const (
@@ -35,13 +34,8 @@ func (l *lagPeriod) isBehind(now time.Time) bool {
 	return now.Sub(l.last) <= behindTTL && l.last.Sub(l.first) >= behindDelay
 }
 
-var _, _ optional.LagRecorder = (*viewerSlot)(nil), connectionTicket{}
-
-// RecordLag implements optional.LagRecorder. It takes no lock, since fan-out workers call it.
+// RecordLag implements proxy.Ticket. It takes no lock, since fan-out workers call it.
 func (v *viewerSlot) RecordLag() { v.hasLagged.Store(true) }
-
-// RecordLag implements optional.LagRecorder.
-func (t connectionTicket) RecordLag() { optional.RecordLag(t.Ticket) }
 
 // A playbackClock follows the segments that a viewer receives. Socket buffers hide much of a transfer's time, so writes
 // that block only show that the link is involved, and the clock shows whether the viewer keeps up.
@@ -76,8 +70,13 @@ func (g *Gate) RecordSendTime(v *proxy.Viewer, d time.Duration) {
 	}
 }
 
-// Alerts returns an alert while most of many viewers are behind.
+// Alerts returns the alerts of admission control.
 func (g *Gate) Alerts() []alert.Alert {
+	return append(g.alertsOfLag(), g.policy().credentials.Alerts()...)
+}
+
+// alertsOfLag returns an alert while most of many viewers are behind.
+func (g *Gate) alertsOfLag() []alert.Alert {
 	behind, all := g.slots.countBehind(time.Now())
 	if behind < minBehind || 2*behind <= all {
 		return nil

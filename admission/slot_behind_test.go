@@ -8,7 +8,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 )
 
@@ -26,7 +25,7 @@ func TestViewersBehind(t *testing.T) {
 			recorder := outcome.New(outcome.Config{RecordSendTime: g.RecordSendTime})
 			lag := func(v *proxy.Viewer, ticket proxy.Ticket) {
 				if s.protocol != "http" {
-					optional.RecordLag(ticket)
+					ticket.RecordLag()
 					return
 				}
 				rec := outcome.NewRecord(v)

@@ -214,13 +214,13 @@ func (st *viewerSlotTable) checkLimits(id *viewerIdentity) error {
 	hasSubject := id.countedSubject() != ""
 	streamErr := st.checkStreamLimit(id)
 	switch {
-	case hasSubject && isAtLimit(subject, o.PerSubject), hasSubject && isAtLimit(subject, id.max):
+	case hasSubject && isAtLimit(subject, o.PerUser), hasSubject && isAtLimit(subject, id.max):
 		return refuseAtLimit(proxy.TooMany, "per-user viewer limit reached")
 	case isAtLimit(st.clients[id.client]-id.replaced(), o.PerClient):
 		return refuseAtLimit(proxy.TooMany, "per-client viewer limit reached (-admission.per-client)")
 	case streamErr != nil:
 		return streamErr
-	case isAtLimit(st.clusterViewers()-st.replacedInCluster(id), int(o.Classes.share(id.class, int64(o.Viewers)))):
+	case isAtLimit(st.clusterViewers()-st.replacedInCluster(id), int(o.Classes.share(id.class, int64(o.MaxViewers)))):
 		return refuseAtLimit(proxy.Full, "viewer limit reached (-admission.max-viewers)")
 	}
 	var freed proxy.BitRate
@@ -445,9 +445,9 @@ func (v *viewerSlot) unlink() {
 	}
 }
 
-// expireIdle frees the HTTP slots that have been idle for Options.Window.
+// expireIdle frees the HTTP slots that have been idle for Options.SessionTimeout.
 func (st *viewerSlotTable) expireIdle(now time.Time) {
-	for p := st.idle.prev; p != &st.idle && now.Sub(p.seen) >= st.o.Window; p = st.idle.prev {
+	for p := st.idle.prev; p != &st.idle && now.Sub(p.seen) >= st.o.SessionTimeout; p = st.idle.prev {
 		st.remove(p)
 	}
 }

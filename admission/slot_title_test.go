@@ -159,7 +159,7 @@ func TestOneAddressPlaysSeveralChannels(t *testing.T) {
 }
 
 func TestFilesInOtherFoldersTakeNoSlot(t *testing.T) {
-	withRosters(t, 1, false, []string{"-admission.viewers=2"}, func(t *testing.T, c *rosterCluster) {
+	withRosters(t, 1, false, []string{"-admission.max-viewers=2"}, func(t *testing.T, c *rosterCluster) {
 		e := c.edges[0]
 		for range 2 {
 			proxytest.Must(t, e.play(1, "/a/index"))

@@ -48,7 +48,7 @@ func TestLongManifestWithTokenIsCompressed(t *testing.T) {
 			for piece := range slices.Chunk([]byte(text), 50_000) {
 				w.Write(piece)
 			}
-		}), &Options{Carry: "query"}, newStreamIndex(), neverPlaying)
+		}), &Options{TokenTransport: "query"}, newStreamIndex(), neverPlaying)
 		for _, token := range []string{"first", "second"} {
 			rec, got := getSigned(t, m, path, token, acceptEncoding)
 			want := strings.NewReplacer(".m4s", ".m4s?token="+token, ".mp4", ".mp4?token="+token).Replace(text)
@@ -84,7 +84,7 @@ func TestNoTransformRuleStopsCompression(t *testing.T) {
 	rules := httprule.Flags(fs)
 	proxytest.Must(t, fs.Set("rule", "/raw/#response-header=Cache-Control: no-transform"))
 	next := modeFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, signedPlaylist(3600)) })
-	o := &Options{Carry: "query", rules: func() *httprule.Set { return rules }}
+	o := &Options{TokenTransport: "query", rules: func() *httprule.Set { return rules }}
 	for path, want := range map[string]string{"/raw/a.m3u8": "", "/other/a.m3u8": "gzip"} {
 		rec, _ := getSigned(t, newMiddleware(next, o, newStreamIndex(), neverPlaying), path, "x", "gzip")
 		if got := rec.Result().Header.Get("Content-Encoding"); got != want {

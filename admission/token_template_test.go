@@ -40,14 +40,12 @@ type playlistHitter struct {
 	open     int // responses that are not done
 }
 
-func newPlaylistHitter(text string) (*playlistHitter, *fastMiddleware) {
+func newPlaylistHitter(text string) (*playlistHitter, *middleware) {
 	h := &playlistHitter{text: []byte(text)}
 	h.modeFunc = func(w http.ResponseWriter, _ *http.Request) { w.Write(h.text) }
 	h.response.Done = func(int64) { h.open-- }
-	return h, newMiddleware(h, &Options{Carry: "query"}, newStreamIndex(), neverPlaying).(*fastMiddleware)
+	return h, newMiddleware(h, &Options{TokenTransport: "query"}, newStreamIndex(), neverPlaying)
 }
-
-func (h *playlistHitter) ExtendedHandler() proxy.FastHandler { return h }
 
 func (h *playlistHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
 	h.open++

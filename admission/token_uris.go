@@ -15,7 +15,10 @@ func needsTokenInURIs(v *proxy.Viewer, g *credentials.Grant) bool {
 
 // reliesOnCookie reports whether the cookie carries the token of g from the manifest that v requests to its files.
 func (m *middleware) reliesOnCookie(v *proxy.Viewer, g *credentials.Grant) bool {
-	return m.cookie != "" && fitsCookie(m.cookie, g.Token) && !needsTokenInURIs(v, g)
+	if m.cookie == "" || !fitsCookie(m.cookie, g.Token) {
+		return false
+	}
+	return !needsTokenInURIs(v, g) && !hasAmbiguousEscapes(v, g.Path)
 }
 
 // Weir's ts.m3u8 is for televisions and set-top boxes, many of which keep no cookies. The files that it lists therefore

@@ -112,7 +112,7 @@ func (g *Gate) SignToken(c Claim) (token, parameter string, err error) {
 }
 
 // TakesPathTokens reports whether the path of an HTTP request may begin with a token.
-func (g *Gate) TakesPathTokens() bool { return g.policy().o.Carry == "path" }
+func (g *Gate) TakesPathTokens() bool { return g.policy().o.TokenTransport == "path" }
 
 // DescribeToken verifies a signed token or a JWT, which need not be valid now, and returns a record for it.
 func (g *Gate) DescribeToken(token string) (TokenRecord, error) {

@@ -5,7 +5,7 @@
 //	                         │
 //	                      chunks: RAM, disk
 //
-// A request passes three phases:
+// A request passes four phases:
 //
 //   - Lookup. fastpath.go serves fresh, complete objects from RAM without net/http. Any other request becomes a
 //     viewerRequest (request.go), whose serveGet method takes it through the steps. Both use lookup.go. Package keys
@@ -19,6 +19,8 @@
 //     it or refreshes the cached object. fill_playlist.go parses manifests, and fill_slice.go fetches ranges.
 //     document.go has the fills of anything but media, and own_range.go the ranges that are not sliced.
 //     replicas.go finishes a response whose slice has another version.
+//   - Judge. judge.go decides whether the viewer may have the object: by a permission (permission.go), by its own
+//     fill (own_fill.go), or by a check at the origin (check.go). Package check keeps the verdicts.
 //   - Respond. response.go serves the object, response_gzip.go compresses long playlists, cache_status.go writes
 //     Cache-Status, downstream.go the headers for other caches, and package cors allows sites to read it.
 //     If the response cannot be shared, each request is proxied separately, as unsafe methods are (forward.go).
@@ -29,7 +31,7 @@
 //     packages. disk.go restores objects from disk, and reduces idle ones to stubs.
 //   - Package live knows what the fetched manifests say about files. live.go applies that to the objects, as after an
 //     encoder's restart, and listed_range.go caches listed byte ranges. prefetch.go fetches ahead.
-//   - Package purge provides the admin API and sends purges to other edges. purge.go applies them, and package
+//   - Package purge validates purges and sends them to other edges. purge.go applies them, and package
 //     purgelist keeps them for fills in flight and for stubs.
 //
 // The cache accepts every HTTP request except upgrades. It proxies uncacheable requests itself, because responses to
@@ -42,14 +44,13 @@
 //
 // Lock order: an object; then the purge state, the deferred purges, the task group or a table shard; then the other
 // locks of package store. At most one lock of each kind is held, objects included. The locks of packages media,
-// sharing and purge are held alone. No lock is held over I/O.
+// sharing, check and purge are held alone. No lock is held over I/O.
 package cache
 
 import (
 	"context"
 	"crypto/rand"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -57,6 +58,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/cors"
 	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
@@ -69,7 +71,6 @@ import (
 	"weir/cache/purge"
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/policy/search"
 	"weir/proxy/policy/verdict"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/sys/hashlru"
@@ -89,18 +90,21 @@ type Cache struct {
 	id       string // this edge's name in Via and Cache-Status
 	keys     keys.Config
 
+	namedIgnored proxy.QueryFilter // the parameters that the operator has put into -cache.ignore-query
+
 	store       *storage
 	streams     *manifest.Index
 	live        *live.Tracker
 	latest      *hashlru.Map[string, latestPlaylist] // by key without _HLS_* parameters
 	sharing     *sharing.Memory
-	verdicts    *verdict.Table
+	judge       *check.Verdicts
+	checks      *pendingChecks
+	verdicts    *verdict.Table // on credentials in the key, and under the option credential
 	checker     *credential.Checker
 	hints       *learnedOriginBehavior
 	offload     *offload.Monitor
 	prefetch    *prefetch.Prefetcher
 	uplink      *uplink.Scheduler
-	folders     search.LocalFiles // the file:// origins; may be nil
 	grants      *cors.Grants
 	purges      purgeState
 	fastPath    fastPathResponsePool
@@ -114,14 +118,11 @@ type Cache struct {
 
 var (
 	_ proxy.Mode            = (*Cache)(nil)
-	_ proxy.UpgradeReleaser = (*Cache)(nil)
 	_ proxy.LivenessChecker = (*Cache)(nil)
 )
 
 // New returns a cache and locks its disk directory. Call Run to start it.
-func New(o Options, env proxy.Env) (*Cache, error) { return newCache(o, builtin.Unwrap(env)) }
-
-func newCache(o Options, env builtin.Env) (*Cache, error) {
+func New(o Options, env builtin.Env) (*Cache, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -132,6 +133,8 @@ func newCache(o Options, env builtin.Env) (*Cache, error) {
 	c.background = newTaskGroup(c.log)
 	c.keys = keys.Config{Host: env.Origins.KeepsHost(), Ignore: o.ignored()}
 	c.keys.Unkeyed = func(path string) proxy.QueryFilter { return c.optionsOf(path).unkeyed }
+	c.namedIgnored = o.namedIgnored()
+	c.judge, c.checks = check.NewVerdicts(), newPendingChecks(c.background.spawn)
 	c.uplink = env.Uplink
 	c.streams = c.uplink.Streams
 	c.live = live.NewTracker(c.streams, max(int64(o.Memory)/16, 4<<20))
@@ -139,7 +142,6 @@ func newCache(o Options, env builtin.Env) (*Cache, error) {
 	c.hints, c.fastPath = newOriginHints(), newFastHitPool(c)
 	c.sharing, c.verdicts, c.offload = sharing.NewMemory(c.streams), verdict.NewTable(), offload.NewMonitor(c.streams)
 	c.grants = cors.New(cors.Config{Spawn: c.background.spawn, Send: c.fetchHeader})
-	c.folders, _ = env.Origins.(search.LocalFiles)
 	c.prefetch = prefetch.New(c.live, &c.keys)
 	ram, err := store.NewRAM(int64(o.Memory), max(o.slice(), store.MinChunk), o.Policy)
 	if err != nil {
@@ -153,7 +155,7 @@ func newCache(o Options, env builtin.Env) (*Cache, error) {
 	c.store.tiers = store.Tiers{RAM: ram, Slice: o.slice(), Home: c.store, Filled: &c.metrics.filled.Uint64}
 	c.store.tiers.IsLinkSlow = c.uplink.IsSlow
 	c.checker = credential.NewChecker(credential.Config{
-		Verdicts: c.verdicts, Timeout: o.Timeout, Send: c.roundTrip, Spawn: c.store.Spawn,
+		Verdicts: c.verdicts, Renditions: c.judge, Timeout: o.Timeout, Send: c.roundTrip, Spawn: c.store.Spawn,
 	})
 	if o.Dir != "" {
 		if err := c.openDisk(); err != nil {
@@ -161,11 +163,10 @@ func newCache(o Options, env builtin.Env) (*Cache, error) {
 		}
 	}
 	c.forward = forward.New(forward.Options{
-		Upstream: uncachedTransport{c}, ID: c.id, Lag: o.Lag, Timeout: o.Timeout, Log: c.log,
+		ID: c.id, Lag: o.WriteTimeout, Timeout: o.Timeout, Log: c.log,
 		IsDefaultTimeout: o.isDefaultTimeout,
 	})
 	c.purges.broadcaster = purge.NewBroadcaster(env.Peers, func(p purge.Order) { c.purge(p) })
-	c.purges.handler = purge.NewHandler(purgeAdapter{c}, c.purges.broadcaster.Send)
 	c.metrics.registerWith(env.Metrics, c)
 	return c, nil
 }
@@ -186,7 +187,7 @@ func (c *Cache) Run(ctx context.Context) error {
 	return nil
 }
 
-// Yield implements proxy.UpgradeReleaser. It flushes the disk queue, switches the directory to read-only use and
+// Yield is called in a binary upgrade. It flushes the disk queue, switches the directory to read-only use and
 // releases most of the RAM tier. It may be called while Run is running.
 func (c *Cache) Yield() { c.store.yield() }
 
@@ -201,6 +202,7 @@ func (c *Cache) maintain(ctx context.Context) {
 		case now := <-tick.C:
 			c.background.protect(func() { c.purges.broadcaster.Tick(now) })
 			c.background.protect(func() { c.store.maintain(now) })
+			c.judge.Sweep(now)
 		case <-ctx.Done():
 			c.background.protect(func() { c.purges.broadcaster.Tick(time.Now()) }) // send the purges of the last second
 			return
@@ -225,7 +227,7 @@ func (c *Cache) Ready() error {
 // Ping implements proxy.LivenessChecker. None of the locks that it takes is held over I/O, so a slow disk does not
 // delay it. It skips the locks of individual objects.
 func (c *Cache) Ping() {
-	locks := []sync.Locker{&c.background.mu, c.purges.recent.Locker()}
+	locks := []sync.Locker{&c.background.mu, &c.checks.mu, c.purges.recent.Locker()}
 	if c.purges.deferred != nil {
 		locks = append(locks, c.purges.deferred.Locker())
 	}
@@ -243,11 +245,9 @@ func (c *Cache) Ping() {
 	c.hints.changed.Len()
 	c.sharing.Ping()
 	c.verdicts.Len()
+	c.judge.Len()
 	c.store.tiers.Ping()
 }
-
-// Admin implements proxy.AdminProvider.
-func (c *Cache) Admin() http.Handler { return c.purges.handler }
 
 // learnedOriginBehavior holds what earlier responses have shown about the origin, beyond its checks of viewers,
 // which package sharing knows.
@@ -257,8 +257,9 @@ type learnedOriginBehavior struct {
 
 	findings    *hashlru.Map[string, finding]        // by fillRequest.linkID
 	directUntil *hashlru.Map[groupClient, time.Time] // see sendFill
+	ownFills    *hashlru.Map[string, time.Time]      // by key; see ownFillInterval
 
-	replicasUntil *hashlru.Map[string, time.Time] // by origin; see replicasTTL
+	replicasUntil *hashlru.Map[originFile, time.Time] // see replicasTTL
 }
 
 // maxHintKeys is the number of cache keys that learnedOriginBehavior remembers in each of its per-key tables.
@@ -270,6 +271,7 @@ func newOriginHints() *learnedOriginBehavior {
 		changed:        hashlru.New[string, struct{}](maxHintKeys),
 		findings:       hashlru.New[string, finding](maxHintKeys),
 		directUntil:    hashlru.New[groupClient, time.Time](maxHintKeys),
-		replicasUntil:  hashlru.New[string, time.Time](maxHintKeys),
+		ownFills:       hashlru.New[string, time.Time](maxHintKeys),
+		replicasUntil:  hashlru.New[originFile, time.Time](maxHintKeys),
 	}
 }

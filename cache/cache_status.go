@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/sharing"
 	"weir/cache/internal/store"
 )
@@ -23,6 +24,9 @@ type cacheStatus struct {
 	ttl       time.Duration // until the origin is asked again
 	verdict   time.Duration // what is left of the origin's verdict, if isChecked
 	isChecked bool
+	check     check.Verdict // on this viewer, if it has needed one
+
+	isPermitted bool // set only for a peer
 }
 
 // setLifetimes sets the parameters that depend on the age of the object.
@@ -34,6 +38,8 @@ func (r *cacheStatus) setLifetimes(m *objectMetadata, now time.Time) {
 	if r.isChecked {
 		r.verdict = max(0, r.verdict)
 		r.ttl = min(r.ttl, r.verdict)
+	} else if m.Requester == sharing.ByOwner && r.check.Standing != check.Unknown { // its link may expire
+		r.ttl = min(r.ttl, max(0, r.check.AnyoneLeft))
 	}
 }
 
@@ -84,11 +90,31 @@ func (r *cacheStatus) appendMember(b []byte, id string) []byte {
 			b = append(b, "; collapsed"...)
 		}
 	}
-	if r.isChecked {
-		b = strconv.AppendInt(append(b, sharing.VerdictParameter...), int64(r.verdict/time.Second), 10)
-	}
+	b = r.appendVerdicts(b)
 	if r.stale {
 		b = append(b, staleDetail...)
+	}
+	return b
+}
+
+func (r *cacheStatus) appendVerdicts(b []byte) []byte {
+	add := func(parameter string, left time.Duration) {
+		b = strconv.AppendInt(append(b, parameter...), int64(max(0, left)/time.Second), 10)
+	}
+	isJudged := r.check.Standing != check.Unknown
+	switch {
+	case isJudged && r.isChecked:
+		add(sharing.VerdictParameter, min(r.verdict, r.check.AnyoneLeft))
+	case isJudged:
+		add(sharing.VerdictParameter, r.check.AnyoneLeft)
+	case r.isChecked:
+		add(sharing.VerdictParameter, r.verdict)
+	}
+	if isJudged {
+		add(sharing.CheckParameter, r.check.ViewerLeft)
+	}
+	if r.isPermitted {
+		b = append(b, sharing.PermittedParameter...)
 	}
 	return b
 }

@@ -1,7 +1,6 @@
 package cache
 
 import (
-	"context"
 	"net/http"
 	"net/netip"
 	"path"
@@ -12,8 +11,6 @@ import (
 	"weir/cache/keys"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
-	"weir/proxy/optional"
-	"weir/proxy/policy/search"
 	"weir/proxy/policy/verdict"
 )
 
@@ -48,18 +45,20 @@ func (c *Cache) ownerKeyOf(k keys.Key, name string) string {
 	return ownerKey(name)
 }
 
-// withOwner returns a context that routes the fill through the owning edge, if the response can be shared between
-// edges.
-func (c *Cache) withOwner(ctx context.Context, a *fillRequest) context.Context {
+// routeOf returns the options that route a fill through the owning edge, if the response can be shared between edges.
+func (c *Cache) routeOf(a *fillRequest) proxy.FetchOptions {
+	if a.IsMadeOwn && !a.CanUsePeer() {
+		return proxy.FetchOptions{RelayKey: ownerKey(a.Path)}
+	}
 	if !a.CanUsePeer() || time.Since(time.Unix(0, c.purges.lastPurge.Load())) < purgeSettleDelay {
-		return ctx
+		return proxy.FetchOptions{}
 	}
 	if a.IsForLeader() {
 		if until, _ := c.hints.directUntil.Get(groupClientOf(a)); time.Now().Before(until) {
-			return ctx
+			return proxy.FetchOptions{}
 		}
 	}
-	return proxy.WithSharedKey(ctx, c.ownerKeyOf(a.Key, a.Path))
+	return proxy.FetchOptions{SharedKey: c.ownerKeyOf(a.Key, a.Path)}
 }
 
 // A groupClient is a viewer of the files of one sharing.GroupOf.
@@ -78,19 +77,18 @@ func groupClientOf(a *fillRequest) groupClient {
 
 // sendFill sends req, which is for a. An origin that ignores X-Forwarded-For may have bound the viewer's session to the
 // address of this edge. If it denies the owner, this edge therefore makes the viewer's fills itself for a while.
-func (c *Cache) sendFill(a *fillRequest, req *http.Request, attempts *search.Attempts) (*http.Response, error) {
-	res, err := c.roundTrip(req, attempts)
+func (c *Cache) sendFill(a *fillRequest, req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+	res, err := c.roundTrip(req, opts)
 	if err != nil || sharing.DenialOf(a.Class, res.StatusCode, res.Header) != sharing.Denied {
 		return res, err
 	}
-	isFromOwner := c.env.Neighbors.Edges != nil && proxy.SharedKey(req.Context()) != "" &&
-		sharing.IsFromEdge(res.Header)
-	if !isFromOwner || !a.IsForLeader() || attempts.Left() <= 1 {
+	if !c.isFromOwner(opts, res) || !a.IsForLeader() || opts.Attempts.Left() <= 1 {
 		return res, nil
 	}
 	closeBody(res)
 	c.hints.directUntil.Add(groupClientOf(a), time.Now().Add(verdict.TTL))
-	return c.roundTrip(req.Clone(proxy.WithSharedKey(req.Context(), "")), attempts)
+	opts.SharedKey = ""
+	return c.roundTrip(req.Clone(req.Context()), opts)
 }
 
 // rejectIfNotOwner rejects a peer's request for an object that this edge does not own, and reports whether it did. An
@@ -112,11 +110,11 @@ func (v *viewerRequest) rejectIfNotOwner() bool {
 // rejectIfPlacedElsewhere rejects a peer's request for a segment if the peer has its manifest from another origin than
 // this edge, and reports whether it did. The peer then fills from its own origin.
 func (v *viewerRequest) rejectIfPlacedElsewhere() bool {
-	origin := v.req.Header.Get(optional.PlacementHeader)
-	delete(v.req.Header, optional.PlacementHeader)
-	placements, ok := v.c.env.Origins.(optional.Placer)
+	origin := v.req.Header.Get(proxy.PlacementHeader)
+	delete(v.req.Header, proxy.PlacementHeader)
+	placements := v.c.env.Origins
 	switch {
-	case !ok || !v.isFromPeer():
+	case !v.isFromPeer():
 	case playlist.Of(v.req.URL.Path).IsManifest():
 		v.placements = placements
 		if placements.PlacementOf(v.req) == "" {

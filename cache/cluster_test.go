@@ -19,11 +19,13 @@ type keyRecorder struct {
 	keys []string
 }
 
-func (k *keyRecorder) RoundTrip(req *http.Request) (*http.Response, error) {
+func (k *keyRecorder) Fetch(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
 	k.mu.Lock()
-	k.keys = append(k.keys, proxy.SharedKey(req.Context()))
+	if key := o.SharedKey; key != "" || !isCheck(req, o) {
+		k.keys = append(k.keys, key)
+	}
 	k.mu.Unlock()
-	return k.Upstream.RoundTrip(req)
+	return k.Upstream.Fetch(req, o)
 }
 
 // A fakeOwner is a cluster in which this edge owns the listed keys.
@@ -80,7 +82,7 @@ func TestOnlySharedFillsUseOwner(t *testing.T) {
 	f("/page.html?b=1", http.Header{clientHeader: {"192.0.2.2"}}, "cache:/page.html")
 	f("/live/a/key.key", none, "")                                    // keys are never fetched through a peer
 	f("/mine.html", http.Header{"Authorization": {"Basic eDp5"}}, "") // the response is private
-	f("/own.jpg", none, "cache:/own.jpg", "")                         // private, so the viewer repeats it
+	f("/own.jpg", none, "cache:/own.jpg")                             // private, and the viewer's own
 	f("/own.jpg", none, "")                                           // now marked uncacheable
 	r.purge(purge.Order{URL: "/live/a/1.ts"})
 	f("/live/a/1.ts", none, "") // the owner may not have received the purge yet

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"weir/cache/internal/credential"
+	"weir/cache/internal/check"
 	"weir/cache/internal/media"
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
@@ -150,7 +150,7 @@ func (t *fillResponse) checkedDirectives(m *objectMetadata) http.Header {
 	v := rules.Evaluate(&http.Request{}, http.StatusOK, h, t.responseTime)
 	switch isRevalidated := v.NoCache || v.Explicit && v.Fresh == 0; {
 	case !isRevalidated:
-	case t.c.checker.IsListed(m.fileID()): // its manifest shows when it changes
+	case t.c.judge.RenditionOf(m.fileID()) != 0: // its manifest shows when it changes
 		delete(h, "Cache-Control")
 		delete(h, "Expires")
 	case rules.ConditionalHeader(h) == nil:
@@ -166,7 +166,7 @@ func (t *fillResponse) isForAllAccepted(m *objectMetadata) bool {
 		_, size, _ = rules.ParseContentRange(t.res.Header.Get("Content-Range"))
 	}
 	isManifest := t.data != nil
-	return !isManifest && (t.c.checker.IsListed(m.fileID()) || sharing.IsForAllAccepted(m.Class, m.Header, size))
+	return !isManifest && (t.c.judge.RenditionOf(m.fileID()) != 0 || sharing.IsForAllAccepted(m.Class, m.Header, size))
 }
 
 // trackCheckedManifest learns the renditions of a proxied manifest. The manifests of all viewers list the same files,
@@ -180,7 +180,9 @@ func (v *viewerRequest) trackCheckedManifest(res *http.Response, o pathOptions) 
 	k := config.Of(v.req)
 	m.Key, m.Path = k.ID, keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
 	keyOf := func(t keys.RequestTarget) keys.Key { return config.From(k.Host(), t.Path, t.Query) }
-	v.c.checker.Learn(credential.Manifest{ID: k.Stream(), Summary: info, KeyOf: keyOf})
+	listing := check.Manifest{ID: k.Stream(), Summary: info, KeyOf: keyOf}
+	v.c.judge.Learn(listing)
+	v.c.checker.LearnPart(listing)
 	bare := manifest.EditQueries(text, config.Unkeyed("").Strip)
 	if len(bare) != len(text) {
 		info = media.Parse(m.Path, info.Class, bare)

@@ -272,7 +272,7 @@ func TestCredentialsAreNeitherStoredNorListed(t *testing.T) {
 	r.expect(r.get("/a.mp4?key=good-key&sig=good-sig", "Cookie", "id=good-cookie"), 200, "*", "")
 	var text string
 	proxytest.WaitFor(t, "the file is on disk", func() bool {
-		objects, _ := r.listObjects("/", 10)
+		objects, _ := r.ListObjects("/", 10)
 		text = fmt.Sprint(objects)
 		return len(objects) == 1 && objects[0].Disk > 0
 	})
@@ -289,10 +289,11 @@ func TestCredentialsAreNeitherStoredNorListed(t *testing.T) {
 	}
 }
 
-// SRS has open segments, and MediaMTX protected ones with parts. Neither supports ranges.
+// SRS has open segments, and MediaMTX protected ones with parts. Neither supports ranges. A viewer of open
+// segments is checked once, with and without its credential.
 func TestChecksAreCheapWithoutRanges(t *testing.T) {
 	const parts = "#EXT-X-PART:DURATION=1,URI=\"part1.ts\"\n#EXT-X-PRELOAD-HINT:TYPE=PART,URI=\"part2.ts\"\n"
-	for isOpen, most := range map[bool]int{true: 2 + 5, false: 20} {
+	for isOpen, most := range map[bool]int{true: 2*20 + 5, false: 20} {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 				if !isOpen && !isGood(req) {

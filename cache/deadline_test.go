@@ -69,7 +69,7 @@ func TestEveryWriteHasDeadline(t *testing.T) {
 	f := func(name, method, path string, header ...string) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				r := startCache(t, origin, func(o *Options) { o.Lag = lag })
+				r := startCache(t, origin, func(o *Options) { o.WriteTimeout = lag })
 				r.get("/a.ts")
 				for version := 1; version <= 2; version++ {
 					req := httptest.NewRequest(method, path, nil)

@@ -21,6 +21,10 @@ func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (
 		return res, nil
 	}
 	f.noteRefusal(res)
+	if f.request.IsMadeOwn {
+		f.noteOwnResponse(res)
+		return res, nil
+	}
 	c := f.c
 	for {
 		next := c.sharing.Repeat(&f.request.Request, res, f.attempts)
@@ -42,10 +46,16 @@ func (f *cacheFill) repeatWhileDenied(ctx context.Context, res *http.Response) (
 		return res, nil
 	}
 	f.result.denial = c.sharing.DenialOf(a.Key, a.Path, res.StatusCode, res.Header)
-	f.result.needsQuery = c.sharing.Learn(&a.Request, res)
 	f.result.isForLeader = a.MayOpenSession() && f.result.denial != sharing.NotDenied
-	c.sharing.LearnForManifests(&a.Request, res, func() bool { return c.live.ManifestOf(a.Key.Stream()) != nil })
+	f.learn(res)
 	return res, nil
+}
+
+// learn records what the last response to a fill shows about the needs of the origin.
+func (f *cacheFill) learn(res *http.Response) {
+	c, a := f.c, f.request
+	f.result.needsQuery = c.sharing.Learn(&a.Request, res)
+	c.sharing.LearnForManifests(&a.Request, res, func() bool { return c.live.ManifestOf(a.Key.Stream()) != nil })
 }
 
 // checkSelfReference finds out whether the response is a multivariant playlist that lists its own key, as Restreamer's
@@ -156,7 +166,8 @@ func (v *viewerRequest) learnFromOwn(res *http.Response) {
 	if isProbeServed && a.Class.IsManifest() && v.attempts.Left() > 1 {
 		// Its segments need the headers that a fill finds. A denial by redirect has marked the key.
 		v.c.store.table.update(a.Key.ID, func(e *tableEntry) { e.uncacheableUntil = time.Time{} })
-		o, m, _ := v.c.find(v.key, v.req, noDirectives, time.Now())
+		q := lookupRequest{key: v.key, query: v.req.URL.RawQuery, req: v.req, directives: noDirectives}
+		o, m, _ := v.c.find(&q, time.Now())
 		if f, isLeader := v.c.joinFill(a, v.req.Header, o, m, nil, &v.attempts); f != nil {
 			private, _ := v.waitForFill(f, isLeader, nil)
 			closeBody(private)
@@ -179,7 +190,9 @@ func (v *viewerRequest) followDenial(p *lookupPass) step {
 		return v.followDocument(p)
 	case f.hasOwnRange && r.status == http.StatusPartialContent && a.Client == f.request.Client:
 		return v.useResult(p)
-	case r.isForLeader && !v.leads(f):
+	case f.request.IsMadeOwn && v.leads(f):
+		return v.useResult(p)
+	case r.isForLeader && !v.leads(f), f.request.IsMadeOwn && sharing.IsDropped(r.err):
 		return stepLookup
 	case v.mayHideRefusal(f, a):
 		closeBody(p.private)

@@ -20,7 +20,7 @@ func (c *Cache) openDisk() error {
 	}
 	c.store.tiers.Disk = disk
 	c.purges.deferred, err = purgelist.Load(purgelist.Config{
-		File: filepath.Join(disk.Dir(), "purges"), Save: store.Save, Disk: disk, Keys: &c.keys, Log: c.log,
+		File: filepath.Join(disk.Dir(), "purges"), Save: disk.Save, Disk: disk, Keys: &c.keys, Log: c.log,
 		Describe: func(r store.MetadataRecord) purgelist.Object { return r.(*objectMetadata).forPurge() },
 	})
 	if disk.Paused() {

@@ -129,10 +129,12 @@ func (v *viewerRequest) beginDocument() {
 func (v *viewerRequest) useDocument(q *lookupRequest, p *lookupPass) step {
 	c := v.c
 	o, m := p.object, p.meta
-	if o == nil && c.awaitDiskScan(v.req) {
+	if v.awaitDiskScan(p) {
 		return stepLookup
 	}
-	copies := copiesForScheme(c.store.table.variants(v.key.ID), sharing.IsForHTTPS(v.req.Header))
+	all := c.store.table.variants(v.key.ID)
+	v.knownCopies = len(all)
+	copies := copiesForScheme(all, sharing.IsForHTTPS(v.req.Header))
 	isOwnHit := p.isServable() && m.isPersonal() && !m.mayBeBroadcast()
 	isMedia := func(o *object) bool { return o.meta.Load().isMedia() && o.meta.Load().provesStorable() }
 	if !isOwnHit && slices.ContainsFunc(copies, isMedia) {
@@ -207,6 +209,7 @@ func (v *viewerRequest) documentRequest() *fillRequest {
 	}
 	if v.document == coldDocument || v.document == ownDocument {
 		a.awaitsOthers = v.document == coldDocument && a.IsPublic()
+		a.knownCopies = v.knownCopies
 		a.MakePersonal(v.req.Header)
 	}
 	return a

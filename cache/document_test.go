@@ -119,7 +119,9 @@ func TestPersonalCopyServesOnlyItsViewer(t *testing.T) {
 			r.expect(get(first), 200, own, "; hit")
 			expectFastHit(first, true)
 			expectFastHit(other, false)
-			r.expect(get(other), 200, anonymousEcho, "stored")
+			// The origin's permission does not cover a viewer whose token the shared fill has left out.
+			r.expect(get(other), 200, viewerAddr(other.number)+"|"+other.query+"|"+other.referer, "fwd=request")
+			r.expect(r.getAs(3, "/page"), 200, anonymousEcho, "; hit")
 			pass(time.Second)
 			expectFastHit(viewer{number: 3}, true)
 		})
@@ -127,6 +129,12 @@ func TestPersonalCopyServesOnlyItsViewer(t *testing.T) {
 }
 
 func TestCostOfACrowd(t *testing.T) {
+	testCostOfACrowd(t, false)
+	testCostOfACrowd(t, true)
+}
+
+// If the response names its viewer, the viewers whose check is the first get their own answers.
+func testCostOfACrowd(t *testing.T, isForEach bool) {
 	for name, want := range map[string]int{
 		"/page": 2, "/app.js": 2, "/public.key": 2, "/ttl/page": 1,
 		"/1.ts": 1, "/poster.JPG": 1, "/en.vtt": 1, "/song.mp3": 1, "/listed/1.html": 1,
@@ -138,8 +146,10 @@ func TestCostOfACrowd(t *testing.T) {
 					serveText(strings.ReplaceAll(numberedPlaylist(1, ""), ".ts", ".html"))(w, req)
 				case strings.HasPrefix(req.URL.Path, "/neighbor"):
 					echoViewer(200, "Cache-Control", "private")(w, req)
-				default:
+				case isForEach:
 					echoViewer(200, "Cache-Control", "public, max-age=60")(w, req)
+				default:
+					serveText(anonymousEcho, "Cache-Control", "public, max-age=60")(w, req)
 				}
 			}, noPrefetch)
 			r.setRules("/ttl/#ttl=1m")
@@ -152,7 +162,9 @@ func TestCostOfACrowd(t *testing.T) {
 					t.Errorf("%s: viewer %d got %s", name, i, got)
 				}
 			})
-			r.expectOriginRequests(name, want)
+			if !isForEach {
+				r.expectOriginRequests(name, want)
+			}
 		})
 	}
 }
@@ -304,8 +316,10 @@ func TestDocumentsThatASecondViewerShares(t *testing.T) {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, echoViewer(c.status, c.response...))
 			r.getAs(1, "/a")
-			if got := r.getAs(2, "/a", c.request...).body; (got == anonymousEcho) != c.isShared {
-				t.Errorf("%v: got %s", c, got)
+			r.getAs(2, "/a", c.request...)
+			isShared := func(o *object) bool { return !o.meta.Load().isPersonal() }
+			if got := slices.ContainsFunc(r.store.table.variants("/a"), isShared); got != c.isShared {
+				t.Errorf("%v: shared is %v", c, got)
 			}
 		})
 	}

@@ -41,9 +41,13 @@ func TestGrantedResponsesArePrivate(t *testing.T) {
 				r.setRules(c.rules)
 				for _, via := range [][]string{nil, nil, lowerTier} {
 					got := r.get(c.target, slices.Concat(c.headers, via)...)
-					want := c.isPrivate && !isPublic && via == nil
+					isShared := isPublic && (c.rules != "" || c.target == "/1.key") // the edge has not been refused
+					want := c.isPrivate && !isShared
 					if got.StatusCode/100 != 2 || cachecontrol.Has(got.Header, "private") != want {
-						t.Errorf("%v, %v: got %d, %v", c, via, got.StatusCode, got.Header)
+						t.Errorf("%v, %s, %v: got %d, %v", c, directives, via, got.StatusCode, got.Header["Cache-Control"])
+					}
+					if isRestored := cachecontrol.RestoreForTier(got.Header); isRestored != (want && via != nil) {
+						t.Errorf("%v, %s, %v: a lower tier may store it: %v", c, directives, via, isRestored)
 					}
 				}
 			})
@@ -77,7 +81,8 @@ func TestAuthorizedPageKeepsItsCacheControl(t *testing.T) {
 
 func TestLiveManifestStatesItsLifetime(t *testing.T) {
 	for _, c := range []struct{ text, rules, want string }{
-		{ruleLivePlaylist, "", "max-age=2"},
+		{ruleLivePlaylist, "", "max-age=0"},
+		{ruleLivePlaylist, "/#public", "max-age=2"},
 		{ruleLivePlaylist, "/#ttl=0", "max-age=0"},
 		{ruleLivePlaylist, "/#credential=token", "max-age=0"},
 		{ruleLivePlaylist + ruleEnd, "", ""},
@@ -86,8 +91,10 @@ func TestLiveManifestStatesItsLifetime(t *testing.T) {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, serveText(c.text))
 			r.setRules(c.rules)
+			r.get("/i.m3u8") // the parameter in its URIs may be a session until a second fill has it too
 			responses := []*http.Response{r.get("/i.m3u8").Response}
-			if c.rules == "" {
+			if c.rules == "" || c.rules == "/#public" {
+				r.get("/i.m3u8", "User-Agent", "") // the fast path's viewer has none
 				fast, _ := r.fastHit("/i.m3u8", false)
 				responses = append(responses, fast)
 			}
@@ -132,7 +139,7 @@ func TestCopyThatARuleKeepsIsFreshDownstream(t *testing.T) {
 func TestRequestNumbersAreNoCredentials(t *testing.T) {
 	for name, want := range map[string]int{"X-Varnish": 1, "X-Azure-Ref": 1, "X-Timer": 1, "Cf-Ray": 1, "X-User": 5} {
 		inBubble(t, func(t bubble) {
-			r := startCache(t, newCheckingOrigin().serve)
+			r := startCache(t, newCheckingOrigin("Etag", `"a"`).serve)
 			r.setRules("/#credential=token")
 			for n := range 5 {
 				r.expect(r.get("/a.mp4?token=good", name, fmt.Sprint(n)), 200, "media", "")

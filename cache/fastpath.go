@@ -3,6 +3,7 @@ package cache
 import (
 	"context"
 	"net/http"
+	"os"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,7 +17,7 @@ import (
 	"weir/proxy"
 )
 
-var _ proxy.ExtendedFastHandler = (*Cache)(nil)
+var _ proxy.FastHandler = (*Cache)(nil)
 
 // maxHitChunks is the most chunks that a fast-path response pins. Longer objects go through ServeHTTP, which pins only
 // the chunk being written.
@@ -51,8 +52,10 @@ type fastPathResponse struct {
 	status    cacheStatus
 	isCounted bool // see count
 
-	joined fastPathJoin
-	await  func(context.Context) // h.wait, bound once
+	joined      fastPathJoin
+	await, open func(context.Context) // h.wait and h.openFile, bound once
+	isOnDisk    bool
+	file        *os.File // of File
 
 	request http.Header // the headers of the request that select the plan
 	values  [5]string   // of request
@@ -83,17 +86,15 @@ func (p *fastPathResponsePool) dateField(now time.Time) string {
 func newFastHitPool(c *Cache) fastPathResponsePool {
 	return fastPathResponsePool{pool: &sync.Pool{New: func() any {
 		h := &fastPathResponse{cache: c, request: http.Header{}}
-		h.Done, h.WriteTimeout = h.done, c.opt.Lag
-		h.await = h.wait
+		h.Done, h.WriteTimeout = h.done, c.opt.WriteTimeout
+		h.await, h.open = h.wait, h.openFile
 		return h
 	}}}
 }
 
-// ExtendedHandler implements proxy.ExtendedFastHandler.
-func (c *Cache) ExtendedHandler() proxy.FastHandler { return c }
-
 // Hit implements proxy.FastHandler. It serves objects that are fresh, in RAM and the same for all viewers, with the
-// same response as ServeHTTP. It also waits for the fill of a manifest that will probably be one.
+// same response as ServeHTTP. It also waits for a segment on disk, and for the fill of a manifest that will probably be
+// a hit.
 func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	q, ok := c.fastLookupRequest(p)
 	if !ok {
@@ -110,12 +111,15 @@ func (c *Cache) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		return &h.FastResponse
 	}
 	h.status.hit = true
-	isReady := c.isHit(&q, &f, now) && c.fitsFastPath(&q, &f) && h.prepare(&q, &f, now)
-	if !isReady || !h.admit(p, h.isLongLived(p)) {
+	if !h.prepareHit(&q, &f, now) || !h.admit(p, h.isLongLived(p)) {
 		h.release()
 		return nil
 	}
-	h.count(&q, now)
+	if h.isOnDisk {
+		h.waitWith(h.open, &q)
+	} else {
+		h.count(&q, now)
+	}
 	return &h.FastResponse
 }
 
@@ -127,6 +131,15 @@ func (h *fastPathResponse) setRequest(p *proxy.FastRequest) {
 			h.request[name] = h.values[i : i+1]
 		}
 	}
+}
+
+// prepareHit calls prepare if the result of a lookup serves the viewer as it is, and reports whether both succeed.
+func (h *fastPathResponse) prepareHit(q *lookupRequest, f *lookupResult, now time.Time) bool {
+	c := h.cache
+	if !c.isHit(q, f, now) || !c.fitsFastPath(q, f) {
+		return false
+	}
+	return c.admitsAtOnce(q, f, &h.status, now) && h.prepare(q, f, now)
 }
 
 // prepare sets the header and the body. It returns false if the request needs ServeHTTP.
@@ -153,7 +166,7 @@ func (h *fastPathResponse) prepare(q *lookupRequest, f *lookupResult, now time.T
 	if hasBody && p.IsExtended && h.cache.needsWriteTimeout(p, b.length) {
 		return false
 	}
-	return !hasBody || h.pinBody(p.IsExtended)
+	return !hasBody || h.pinBody(p.IsExtended) || h.prepareFile(p)
 }
 
 // gzipped returns the pinned gzip variant of the planned object, or nil. Only a response that waits may compress it.
@@ -202,7 +215,7 @@ func (c *Cache) fastLookupRequest(p *proxy.FastRequest) (q lookupRequest, ok boo
 	}
 	config := c.keysWith(q.options.unkeyed)
 	q.key = config.From(host, keys.NameOf(p.Path, p.RawPath()), p.Query)
-	return q, true
+	return q, !c.live.IsClock(q.key.ID, p.Head)
 }
 
 // fitsFastPath reports whether a hit can be sent as a proxy.FastResponse.
@@ -230,7 +243,7 @@ const maxExtendedSize = 4 << 20
 // needsWriteTimeout reports whether a body of this size for an extended request is left to ServeHTTP, which applies
 // -cache.write-timeout. With HTTP/1.1, the fast path has a fixed timeout that is close to the default.
 func (c *Cache) needsWriteTimeout(p *proxy.FastRequest, size int64) bool {
-	if c.opt.Lag != defaultWriteTimeout && !p.IsHTTP2 {
+	if c.opt.WriteTimeout != defaultWriteTimeout && !p.IsHTTP2 {
 		return size > maxUntrackedSize
 	}
 	return size > maxExtendedSize
@@ -257,7 +270,7 @@ func (h *fastPathResponse) pinBody(isExtended bool) (ok bool) {
 
 // lend reports whether the kernel may keep references to all pinned chunks.
 func (h *fastPathResponse) lend() bool {
-	all := true
+	all := !h.isOnDisk
 	for _, c := range h.pinned {
 		all = c.Lend() && all
 	}
@@ -321,7 +334,11 @@ func (h *fastPathResponse) done(n int64) {
 		h.ticket.Failed()
 	}
 	h.ticket.Close()
-	h.cache.metrics.fromRAM.add(n)
+	if h.isOnDisk {
+		h.cache.metrics.fromDisk.add(n)
+	} else {
+		h.cache.metrics.fromRAM.add(n)
+	}
 	if n == h.size {
 		h.cache.prefetchAfterRange(h.plan.o, h.meta, h.plan.contentRange)
 	}
@@ -335,6 +352,11 @@ func (h *fastPathResponse) release() {
 	h.plan = responseBodyPlan{}
 	h.status = cacheStatus{}
 	h.isCounted = false
+	if h.file != nil {
+		h.file.Close() // read-only
+	}
+	h.File, h.file = nil, nil
+	h.isOnDisk = false
 	if h.Wait != nil {
 		h.Wait, h.Deferred = nil, nil
 		h.joined = fastPathJoin{}

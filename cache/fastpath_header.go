@@ -51,11 +51,9 @@ func (h *fastPathResponse) setHeader(q *lookupRequest, now time.Time) bool {
 		return false
 	}
 	b := append(h.buf[:0], header.text...)
-	isError := m.Status >= http.StatusBadRequest
-	dependsOnSite := m.CORSBySite || p.Viewer.Cookie != "" || isError
-	if p.Origin != "" && header.corsAt < len(b) && dependsOnSite {
-		g, isFresh := c.grants.Known(cors.NewScope(p.Origin, q.key.Host(), p.Path), now)
-		if !isFresh && !isError { // as in grantFor
+	if header.corsAt < len(b) {
+		g, ok := c.grantOfHit(q, m, now)
+		if !ok {
 			return false
 		}
 		if g != nil {

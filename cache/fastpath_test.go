@@ -149,7 +149,7 @@ func TestFastPathServesPlayers(t *testing.T) {
 				body = list
 			}
 			serveText(body, "Cache-Control", "max-age=600", "Etag", `"a"`)(w, req)
-		}, func(o *Options) { o.Lag = defaultWriteTimeout })
+		}, func(o *Options) { o.WriteTimeout = defaultWriteTimeout })
 		r.get("/a.m3u8", "Accept-Encoding", "identity")
 		r.get("/a.ts")
 		r.get("/other/b.ts")
@@ -160,7 +160,7 @@ func TestFastPathServesPlayers(t *testing.T) {
 			p.IsExtended = true
 			p.Viewer = &proxy.Viewer{Path: p.Path}
 			var status, body string
-			if h := p.OfferTo(r.Cache); h != nil {
+			if h := r.Cache.Hit(&p); h != nil {
 				status, body = strings.Fields(string(h.Header))[1], string(bytes.Join(h.Body, nil))
 				h.Done(int64(len(body)))
 			}
@@ -192,7 +192,7 @@ func TestLongRangesKeepTheWriteTimeout(t *testing.T) {
 	f := func(timeout time.Duration, byteRange string, wantFast bool) {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, serveText(randomBytes(5<<20), "Cache-Control", "max-age=600"), func(o *Options) {
-				o.Lag, o.Memory = timeout, 256<<20
+				o.WriteTimeout, o.Memory = timeout, 256<<20
 			})
 			r.get("/a.mp4")
 			synctest.Wait() // let the fill end

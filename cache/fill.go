@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/rules"
@@ -23,7 +24,6 @@ import (
 	"weir/proxy/monitor/stream"
 	"weir/proxy/policy/search"
 	"weir/proxy/protocol/forward"
-	"weir/proxy/traffic/uplink"
 )
 
 // A cacheFill is one origin request on behalf of all viewers that want the same object. They wait for its result. The
@@ -36,7 +36,7 @@ type cacheFill struct {
 	slice      *rules.ByteRange // the range to request; nil for the whole object
 	attempts   *search.Attempts // the leader's, if there is one
 	trace      *outcome.Trace   // that of request, for the waiting viewers to read
-	demand     *uplink.Demand
+	demand     *proxy.Demand
 	interim    chan interimResponse
 	private    chan *http.Response // delivers a response that only the leader may have
 	leaderGone chan struct{}       // closed when the leader stops waiting; nil for a background fill
@@ -49,7 +49,8 @@ type cacheFill struct {
 
 	incoming *store.Fill // the body being stored, if any
 
-	pending       pendingRequests
+	first         *cacheFill // the fill that this one repeats, or nil
+	race          fillRace
 	waiters       atomic.Int32 // in waitForFill
 	began         time.Time
 	overdueOnce   sync.Once
@@ -75,6 +76,12 @@ type fillResult struct {
 	isForLeader   bool      // the response says nothing about other viewers
 	cookies       []string  // for the leader, if the fill has had its own
 	acceptedUntil time.Time // of the leader of a checked fill
+
+	term        check.Term      // of the origin's answer to the leader; zero if a peer has answered without asking
+	isFromOwner bool            // of a cluster
+	isPermitted bool            // the owner has the origin's permission to share it
+	isOwnMedia  bool            // see proxy.OwnMediaHeader
+	unstored    *objectMetadata // of a response that only the leader gets; may be nil
 }
 
 // A fillOutcome says how a shared origin request (a fill) ended, and so what the viewers that waited for it do next.
@@ -97,9 +104,9 @@ func (c *Cache) newFill(a *fillRequest, stale *object, want *rules.ByteRange, le
 		interim: make(chan interimResponse, 4), began: time.Now(),
 	}
 	f.attempts, f.trace = cmp.Or(leader, new(search.Attempts)), a.trace
-	f.demand = new(uplink.Demand)
+	f.demand, f.race.superseded = new(proxy.Demand), make(chan struct{})
 	if a.isBackground {
-		f.demand = uplink.Background()
+		f.demand = proxy.BackgroundDemand()
 		f.demand.IsPrefetch = leader == nil
 	}
 	if leader != nil {
@@ -122,8 +129,12 @@ func (c *Cache) joinFill(
 		if cached == nil && e.uncacheableUntil.After(time.Now()) { // a fill has ended since the lookup
 			return
 		}
+		if a.awaitsOthers && len(e.objects) > a.knownCopies { // likewise, and its copy may justify a shared one
+			return
+		}
 		for _, f = range e.fills {
-			if a.CanJoin(&f.request.Request) || a.awaitsOthers && f.request.awaitsOthers {
+			canJoin := a.CanJoin(&f.request.Request) || (a.awaitsOthers && f.request.awaitsOthers)
+			if canJoin && f.isOpen() {
 				return
 			}
 		}
@@ -153,32 +164,25 @@ func (c *Cache) joinFill(
 func (f *cacheFill) run() {
 	defer proxy.Recover(f.c.log, proxy.ScopeFill, f.abort)
 	ctx := httptrace.WithClientTrace(f.c.background.ctx, &httptrace.ClientTrace{Got1xxResponse: f.onInterim})
-	ctx, idle := originbody.WithIdleTimeout(uplink.WithDemand(ctx, f.demand), f.c.opt.Timeout)
+	ctx, idle := originbody.WithIdleTimeout(ctx, f.c.opt.Timeout)
 	defer idle.Stop()
-	if f.c.opt.isDefaultTimeout {
+	if f.c.opt.isDefaultTimeout && f.first == nil {
 		idle.ExtendHeader(f.extendTimeout)
 	}
-	if f.renewByProbe(ctx) {
+	if f.request.IsMadeOwn {
+		f.c.hints.ownFills.Add(f.request.Key.ID, f.began)
+	}
+	if f.first == nil && f.renewByProbe(ctx) {
 		return
 	}
 	requested := time.Now()
-	changed := f.c.hints.changed.Remove(f.request.Key.ID)
-	f.noCache = changed || f.request.directives.NoCache
-	res, err := f.send(ctx)
-	if err != nil {
-		if changed {
-			f.c.hints.changed.Add(f.request.Key.ID, struct{}{})
-		}
-		f.failOrServeStale(originbody.CauseOf(ctx, err))
-		return
-	}
-	if res, err = f.repeatWhileDenied(ctx, res); err != nil {
-		f.failOrServeStale(originbody.CauseOf(ctx, err))
+	res := f.fetch(ctx, idle)
+	if res == nil {
 		return
 	}
 	defer res.Body.Close() //nolint:errcheck // read-only
 	outcome.RemoveEcho(res.Header)
-	// A blank response may be an older edge's for a canceled request. As media, it would be stored for an hour.
+	// A blank response may be a server's for a canceled request. As media, it would be stored for an hour.
 	isBlankMedia := f.request.Class != media.Other && !f.request.IsPersonalFill() && forward.IsBlank(res)
 	if isBlankMedia {
 		f.finish(outcomeBypass, nil)
@@ -189,6 +193,9 @@ func (f *cacheFill) run() {
 		f.result.cookies = res.Header["Set-Cookie"]
 	}
 	f.result.retryAfter = throttleDelay(res)
+	if f.result.retryAfter > 0 && !f.request.IsForLeader() { // otherwise the limit may be that of one viewer
+		f.c.checks.limiter.Pause(f.c.env.Origins.PoolOf(f.request.Path), time.Now().Add(f.result.retryAfter+staleWait))
+	}
 	f.result.isOver = res.Header[stream.EventOverHeader] != nil
 	t := &fillResponse{
 		cacheFill: f, ctx: ctx, res: res, body: idle.Wrap(res.Body), idle: idle, requestTime: requested,
@@ -198,17 +205,51 @@ func (f *cacheFill) run() {
 	f.judgePrefetch()
 }
 
+// fetch returns the response that the fill is to handle. Without one, it finishes the fill and returns nil.
+func (f *cacheFill) fetch(ctx context.Context, idle *originbody.IdleTimer) *http.Response {
+	changed := f.first == nil && f.c.hints.changed.Remove(f.request.Key.ID)
+	f.noCache = changed || f.request.directives.NoCache
+	var res *http.Response
+	var err error
+	if f.first == nil {
+		res, err = f.sendBeforeChecks(ctx)
+	} else if res = f.runSecond(ctx, idle); res == nil {
+		return nil
+	}
+	if err == nil {
+		res, err = f.repeatWhileDenied(ctx, res)
+	} else if changed {
+		f.c.hints.changed.Add(f.request.Key.ID, struct{}{})
+	}
+	err = originbody.CauseOf(ctx, err)
+	if second := f.settleRace(ctx, res, err); second != nil && f.yieldsTo(second, res) {
+		closeBody(res)
+		f.finish(outcomeRetry, nil)
+		return nil
+	}
+	if err != nil {
+		f.failOrServeStale(err)
+		return nil
+	}
+	return res
+}
+
 // extendTimeout returns how much longer to wait for the header after the timeout: not at all if another origin or a
-// stale copy could answer, if the viewers have left, or if the fill keeps others out of a full origin.
+// stale copy could answer, if the viewers have left and no second fill's copy is to be replaced, or if the fill keeps
+// others out of a full origin.
 func (f *cacheFill) extendTimeout() time.Duration {
 	hasAlternative := f.attempts.Origins() > 1 || f.canServeStale(true)
-	if hasAlternative || f.waiters.Load() == 0 {
+	second, _ := f.race.entry()
+	isAwaited := f.waiters.Load() > 0 || (second != nil && !proxy.IsClosed(second.done))
+	if hasAlternative || !(isAwaited || f.race.isSuperseded()) {
 		return 0
 	}
-	if f.attempts.IsAtLimit() && !f.pending.cancelSecond() { // that makes room
+	if f.attempts.IsAtLimit() && !f.race.stop() { // canceling a second fill makes room
 		return 0
 	}
-	f.trace.MarkOverdue()
+	if isAwaited {
+		f.trace.MarkOverdue()
+	}
 	return forward.LastResortTimeout - f.c.opt.Timeout
 }
 
@@ -228,13 +269,54 @@ func (f *cacheFill) judgePrefetch() {
 // send sends the fill's request, through the edge that owns the object if there is one.
 func (f *cacheFill) send(ctx context.Context) (*http.Response, error) {
 	f.c.sharing.Prepare(&f.request.Request, f.attempts)
-	ctx = search.WithAttempts(f.c.withOwner(ctx, f.request), f.attempts) // saves a copy of the request
+	var opts proxy.FetchOptions
+	if f.first == nil {
+		opts = f.c.routeOf(f.request)
+	}
+	opts.Attempts, opts.Demand = f.attempts, f.demand
 	req := f.originRequest(ctx)
-	res, err := f.c.sendPending(&f.pending, f.request, &pendingRequest{req: req, span: wholeFile, attempts: f.attempts})
-	if err == nil && f.request.IsDocument {
+	res, err := f.c.sendFill(f.request, req, opts)
+	if err != nil {
+		return nil, err
+	}
+	if f.request.IsDocument {
 		f.c.learnFromKey(f.request.Key, req, res)
 	}
+	f.result.term, f.result.isFromOwner = check.Term{}, f.c.isFromOwner(opts, res)
+	f.result.isPermitted = f.result.isFromOwner && sharing.IsPermitted(res.Header) && !f.request.IsChecked()
+	f.result.isOwnMedia = res.Header[proxy.OwnMediaHeader] != nil &&
+		(f.result.isFromOwner || !sharing.IsFromEdge(res.Header)) // an older edge passes it on to a lower tier
+	if !f.result.isFromOwner || sharing.HasCheck(res.Header) {
+		f.result.term = f.request.TermOf(res.Header)
+	}
+	return res, nil
+}
+
+// rateLimitDelays are the times after which a fill is repeated if checks may have used up the origin's rate limit.
+var rateLimitDelays = [...]time.Duration{200 * time.Millisecond, 400 * time.Millisecond, 800 * time.Millisecond}
+
+// sendBeforeChecks is send, but holds the checks back and repeats the fill if the origin seems to limit its rate, as
+// nginx's limit_req does with 503. The limit that one viewer's request meets may be that viewer's.
+func (f *cacheFill) sendBeforeChecks(ctx context.Context) (*http.Response, error) {
+	res, err := f.send(ctx)
+	for _, delay := range rateLimitDelays {
+		if err != nil || !f.mayBeCrowdedOut(res) {
+			break
+		}
+		closeBody(res)
+		f.c.checks.limiter.Pause(f.c.env.Origins.PoolOf(f.request.Path), time.Now().Add(delay+rateLimitDelays[0]))
+		proxy.Sleep(ctx, delay)
+		res, err = f.send(ctx)
+	}
 	return res, err
+}
+
+func (f *cacheFill) mayBeCrowdedOut(res *http.Response) bool {
+	isLimited := res.StatusCode == http.StatusTooManyRequests || res.StatusCode == http.StatusServiceUnavailable
+	if !isLimited || res.Header["Retry-After"] != nil || f.request.IsForLeader() || f.attempts.Left() == 0 {
+		return false
+	}
+	return f.c.checks.limiter.IsLimited(f.c.env.Origins.PoolOf(f.request.Path))
 }
 
 // An interimResponse is a 102 Processing or a 103 Early Hints (RFC 8297).
@@ -257,7 +339,7 @@ func (m *objectMetadata) hasUsableValidator() bool {
 	if age, ok := m.fileAge(); ok && age < time.Second && m.Class.IsLive() {
 		return false
 	}
-	return rules.ConditionalHeader(m.Header) != nil && m.Status < http.StatusBadRequest
+	return rules.ConditionalHeader(m.Header) != nil && m.Status < http.StatusBadRequest && m.isConfirmable()
 }
 
 // originRequest builds the HTTP request of the fill, including its validators and range.
@@ -305,6 +387,9 @@ func rangeHeader(s rules.ByteRange) string {
 // fields of f.result must already be set. If mark is not nil, finish calls it with the key's table entry locked.
 func (f *cacheFill) finish(how fillOutcome, mark func(*tableEntry)) {
 	f.result.outcome = how
+	if how == outcomeValidated {
+		f.countAsCheck(f.result.object)
+	}
 	f.c.store.table.update(f.request.Key.ID, func(e *tableEntry) {
 		if mark != nil {
 			mark(e)
@@ -345,6 +430,9 @@ func (f *cacheFill) canServeStale(gone bool) bool {
 		return false
 	}
 	m := f.cached.meta.Load()
+	if m.Requester == sharing.ByOwner && m.Owner != f.request.viewer {
+		return false
+	}
 	return m.Verdict.CanServeOnError(m.age(time.Now()), gone)
 }
 

@@ -31,7 +31,7 @@ func TestMissingKeyIsShared(t *testing.T) {
 				return
 			}
 			forbid(w)
-		})
+		}).public()
 		r.get("/1.ts")
 		for range 2 {
 			together(20, func(i int) { r.expect(r.get(fmt.Sprint("/2.ts?token=", i), browser(i)...), 403, "*", "") })
@@ -81,7 +81,7 @@ func TestLateUploadTeachesNoHeaders(t *testing.T) {
 				return
 			}
 			fmt.Fprint(w, "media")
-		})
+		}).public()
 		r.expect(r.get("/1.ts", "User-Agent", "Player/0"), 200, "media", "")
 		for n := range 5 {
 			r.expect(r.get("/2.ts", browser(n)...), 200, "media", "")
@@ -113,7 +113,7 @@ func TestThrottlingOriginIsShielded(t *testing.T) {
 			pass(900 * time.Millisecond)
 		}
 		r.expectOriginRequests("/i.m3u8", 2)
-		r.expectOriginRequests("/9.ts", 1)
+		r.expectOriginRequests("/9.ts", 2) // the first viewer's own, whose limit may be its own
 		isThrottling.Store(false)
 		pass(time.Second)
 		r.expect(r.get("/i.m3u8"), 200, text, "stored")
@@ -127,10 +127,10 @@ func TestAgeOfACDNLeavesOwnLifetimes(t *testing.T) {
 		{"/vod.m3u8", numberedPlaylist(0, "") + endList, "7200", "", "hit; ttl=3600"},
 		{"/a.mp4", "media", "7200", "", "hit; ttl=3600"},
 		{"/a.mp4", "media", "600", "", "hit; ttl=3000"},
-		{"/a.mp4", "media", "7200", "weir-peer; fwd=stale; detail=stale", "fwd-status=200; stored"},
+		{"/a.mp4", "media", "7200", "weir-peer; fwd=stale; detail=stale", "fwd=stale; fwd-status=304"},
 	} {
 		inBubble(t, func(t bubble) {
-			r := startCache(t, serveText(c.body, "Age", c.age, "Cache-Status", c.status))
+			r := startCache(t, serveText(c.body, "Age", c.age, "Cache-Status", c.status, "Etag", `"a"`))
 			r.get(c.path)
 			r.expect(r.get(c.path), 200, c.body, c.want)
 		})

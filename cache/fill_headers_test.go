@@ -34,7 +34,7 @@ func TestRequiredHeaderGrantsAccess(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		f := func(name, value string, no int) {
 			t.Helper()
-			r := startCache(t, requireHeader(name, value, no))
+			r := startCache(t, requireHeader(name, value, no)).public()
 			want := "media for " + value
 			for n, first := range []string{"has", "has not"} {
 				path := fmt.Sprintf("/%d/film.mp4", n)
@@ -78,7 +78,7 @@ func TestUnknownHeaderIsForwardedAfterDenial(t *testing.T) {
 func TestEqualRequiredHeadersShareFills(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403)).public()
 		r.get("/vod/0.mp4", "Referer", "https://site.example/")
 		before := len(r.origin.requests(""))
 		var viewers sync.WaitGroup
@@ -126,7 +126,7 @@ func TestWaitersCoalesceAfterDeniedLeader(t *testing.T) {
 func TestViewerHeadersAreWithheldByDefault(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("x", "Cache-Control", "max-age=600"))
+		r := startCache(t, serveText("x", "Cache-Control", "max-age=600")).public()
 		r.get("/a.ts", "Referer", "r", "Origin", "o", "Cookie", "c", "X-Api-Key", "k", "User-Agent", "VLC/3")
 		h := r.origin.requests("")[0].Header
 		for _, name := range []string{"Referer", "Origin", "Cookie", "X-Api-Key"} {
@@ -210,7 +210,7 @@ func TestNotFoundIsNotRetriedPerViewer(t *testing.T) {
 			r.expect(r.get("/live/2.ts", "Referer", fmt.Sprint("https://site.example/", n)), 404,
 				"404 page not found\n", "")
 		}
-		r.expectOriginRequests("/live/2.ts", 1)
+		r.expectOriginRequests("/live/2.ts", 2) // the first viewer's own, and the shared one
 		before := len(r.origin.requests(""))
 		for n := range 20 {
 			r.get(fmt.Sprintf("/made/up/%d.ts", n), "Referer", "https://site.example/")
@@ -231,7 +231,7 @@ func TestRequiredHeadersExpire(t *testing.T) {
 				return
 			}
 			serveText("x", "Cache-Control", "max-age=600")(w, req)
-		})
+		}).public()
 		r.expect(r.get("/vod/1.mp4", "Referer", wants), 200, "x", "stored")
 		time.Sleep(sharing.GroupTTL + time.Second)
 		wants = ""
@@ -246,9 +246,9 @@ func TestCredentialsAreNotListedOrWritten(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, requireHeader("X-Emby-Token", "secret", 403), func(o *Options) {
 			o.Dir, o.Disk = t.TempDir(), 64<<20
-		})
+		}).public()
 		r.expect(r.get("/film.mp4", "X-Emby-Token", "secret"), 200, "media for secret", "stored")
-		objects, _ := r.listObjects("/", 10)
+		objects, _ := r.ListObjects("/", 10)
 		for _, o := range objects {
 			if strings.Contains(o.Variant, "secret") || !strings.Contains(o.Variant, "X-Emby-Token") {
 				t.Errorf("variant %q", o.Variant)
@@ -267,7 +267,7 @@ func TestCredentialsAreNotListedOrWritten(t *testing.T) {
 func TestRepeatedDenialsSkipSteps(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403)).public()
 		get := func(path, from string, n int) testResponse {
 			return r.get(path, "Referer", from, "Cookie", fmt.Sprint("id=", n), "User-Agent", fmt.Sprint("VLC/", n))
 		}
@@ -304,7 +304,7 @@ func TestRetriesKeepNoCache(t *testing.T) {
 func TestRefererIsTruncatedToOrigin(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, requireHeader("Referer", "https://site.example/", 403))
+		r := startCache(t, requireHeader("Referer", "https://site.example/", 403)).public()
 		for n := range 10 {
 			r.expect(r.get("/film.mp4", "Referer", fmt.Sprint("https://site.example/watch?v=", n)), 200,
 				"media for https://site.example/", "")
@@ -363,7 +363,7 @@ func TestWaitingBrowsersShareANotFound(t *testing.T) {
 				pass(time.Second)
 			}
 		})
-		if n := len(r.origin.requests("")); n > seconds+viewers*seconds/10 {
+		if n := len(r.origin.requests("")); n > 1+seconds+viewers*seconds/10 {
 			t.Errorf("%d requests of viewers became %d", viewers*seconds, n)
 		}
 	})

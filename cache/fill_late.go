@@ -5,49 +5,92 @@ import (
 	"net/http"
 	"slices"
 	"sync"
-	"time"
 
 	"weir/cache/internal/media"
-	"weir/cache/internal/rules"
+	"weir/cache/internal/originbody"
+	"weir/cache/internal/sharing"
 	"weir/proxy"
-	"weir/proxy/policy/search"
-	"weir/proxy/traffic/uplink"
 )
 
-// A player whose request is lost repeats it, and the origin then answers. At the edge, that retry would join the fill
-// that waits for the lost request. It therefore causes a second origin request. The first one is kept, because the
-// origin may only be slow, as a transcoder is.
+// A retry for a fill without a response starts a second fill. The first goes on, because the origin may only be slow,
+// as a transcoder is. Such an origin may answer the second with an unfinished file. If the second wins, it therefore
+// serves the viewers only until the first has a response, which replaces it.
 
-// lateHeaderDelay is the wait for a header after which a viewer's request causes the second origin request. hls.js and
-// Shaka Player retry after 10 s.
-const lateHeaderDelay = 9 * time.Second
+// A fillRace is the state of a first fill in its race with a second one.
+type fillRace struct {
+	waits      waitList
+	superseded chan struct{} // closed when the second has won
 
-// wholeFile is the range of a request that every viewer of a fill waits for.
-var wholeFile = rules.ByteRange{To: -1}
+	// hasFailedFirst is set if the first fill has failed before the second has won. That is then a fill like any other
+	// after a failure. Only the first fill's goroutine uses it.
+	hasFailedFirst bool
 
-// pendingRequests are the origin requests of a fill, or for the slices of an object, that have no response yet. The
-// zero value is ready for use.
-type pendingRequests struct {
-	mu       sync.Mutex // also guards the fields second and winner of each
-	requests []*pendingRequest
+	mu      sync.Mutex
+	second  *cacheFill // nil until it is started
+	retrier clientID   // the leader of second
+	cancel  func()     // cancels second while it has no response; may be nil
+	isOver  bool       // no second fill can win anymore
 }
 
-// A pendingRequest is an origin request that several viewers may wait for.
-type pendingRequest struct {
-	req      *http.Request
-	span     rules.ByteRange
-	attempts *search.Attempts
-	sentAt   time.Time
-	cancel   context.CancelFunc
+func (r *fillRace) isSuperseded() bool { return proxy.IsClosed(r.superseded) }
 
-	second *secondRequest // nil until it is sent
-	winner *http.Response // the first response that counts
+// enter records the second fill, and reports whether there is room for one.
+func (r *fillRace) enter(second *cacheFill, retrier clientID) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.second != nil || r.isOver {
+		return false
+	}
+	r.second, r.retrier = second, retrier
+	return true
 }
 
-// A secondRequest repeats a pendingRequest.
-type secondRequest struct {
-	cancel context.CancelFunc
-	done   chan struct{}
+// entry returns the second fill, or nil, and its leader.
+func (r *fillRace) entry() (*cacheFill, clientID) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.second, r.retrier
+}
+
+// start reports whether the second fill still has a reason to send its request.
+func (r *fillRace) start(cancel func()) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancel = cancel
+	return !r.isOver
+}
+
+// win reports whether the second fill has come first.
+func (r *fillRace) win() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.isOver {
+		return false
+	}
+	r.isOver, r.cancel = true, nil
+	close(r.superseded)
+	return true
+}
+
+// lose records that the second fill has ended. One that has not reached the origin is left to the next retry.
+func (r *fillRace) lose(wasSent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.cancel = nil
+	if !wasSent {
+		r.second = nil
+	}
+}
+
+// stop ends the race, and reports whether that has canceled a second fill.
+func (r *fillRace) stop() (wasPending bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.isOver = true
+	if r.cancel != nil {
+		r.cancel()
+	}
+	return r.cancel != nil
 }
 
 // canSendTwice reports whether a is for a manifest or a media file that the origin has no reason to hold back.
@@ -56,145 +99,122 @@ func (c *Cache) canSendTwice(a *fillRequest) bool {
 	return !isBlocking && !a.IsDocument && !c.isDocumentURL(a.Key, a.Path)
 }
 
-// sendPending is sendFill for a request that is listed in pending until it has a response. It returns the response to
-// the second request if that comes first. The caller must cancel the context of p.req when it has read the response.
-func (c *Cache) sendPending(pending *pendingRequests, a *fillRequest, p *pendingRequest) (*http.Response, error) {
-	if !c.canSendTwice(a) {
-		return c.sendFill(a, p.req, p.attempts)
-	}
-	ctx, cancel := context.WithCancel(p.req.Context())
-	p.sentAt, p.cancel = time.Now(), cancel
-	pending.add(p)
-	res, err := c.sendFill(a, p.req.WithContext(ctx), p.attempts)
-	second := pending.remove(p)
-	if second == nil {
-		return res, err
-	}
-	if err == nil && !mayBeSuperseded(res) && pending.claim(p, res) {
-		second.cancel()
-	}
-	<-second.done
-	if p.winner == nil {
-		return res, err
-	}
-	if p.winner != res {
-		closeBody(res)
-	}
-	return p.winner, nil
-}
-
-// mayBeSuperseded reports whether res is an error with which a transcoder may drop a request in favor of a later one.
-func mayBeSuperseded(res *http.Response) bool {
-	code := res.StatusCode
-	return code >= http.StatusInternalServerError || code == http.StatusConflict || code == http.StatusTooManyRequests
-}
-
-func (s *pendingRequests) add(p *pendingRequest) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.requests = append(s.requests, p)
-}
-
-// remove returns the second request of p, or nil if there is none.
-func (s *pendingRequests) remove(p *pendingRequest) *secondRequest {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.requests = slices.DeleteFunc(s.requests, func(other *pendingRequest) bool { return other == p })
-	return p.second
-}
-
-// claim makes res the response to p, unless that has one, and reports whether it did.
-func (s *pendingRequests) claim(p *pendingRequest, res *http.Response) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if p.winner != nil {
-		return false
-	}
-	p.winner = res
-	return true
-}
-
-// repeatLate is called when a viewer's request arrives for the bytes of span. It sends the second request for each
-// pending one that is late, unless the origin is at its limit.
-func (c *Cache) repeatLate(pending *pendingRequests, span rules.ByteRange) {
-	for _, p := range pending.late(span) {
-		if !p.attempts.IsAtLimit() {
-			c.repeat(pending, p)
-		}
-	}
-}
-
-// late returns the late requests for bytes of span that have not been repeated.
-func (s *pendingRequests) late(span rules.ByteRange) (late []*pendingRequest) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.requests {
-		if p.second == nil && time.Since(p.sentAt) >= lateHeaderDelay && overlaps(p.span, span) {
-			late = append(late, p)
-		}
-	}
-	return late
-}
-
-// overlaps reports whether two ranges share a byte. A To of -1 is the end of the file.
-func overlaps(a, b rules.ByteRange) bool {
-	endsBefore := func(a, b rules.ByteRange) bool { return a.To >= 0 && a.To <= b.From }
-	return !endsBefore(a, b) && !endsBefore(b, a)
-}
-
-// repeat sends the second request for p, unless that has been sent or is no longer needed.
-func (c *Cache) repeat(pending *pendingRequests, p *pendingRequest) {
-	pending.mu.Lock()
-	defer pending.mu.Unlock()
-	if p.second != nil || !slices.Contains(pending.requests, p) {
+// startSecond makes a retry the leader of a second fill beside p.fill, if that can have one.
+func (v *viewerRequest) startSecond(p *lookupPass) {
+	c, first := v.c, p.fill
+	v.q.key = v.key // a request from the fast path has had no lookup
+	a := v.fillRequest()
+	a.viewerRange, a.viewer = rangeOf(v.req), c.viewerOf(&v.q)
+	if v.hasRetried || !c.canSendTwice(a) {
 		return
 	}
-	ctx, cancel := context.WithCancel(p.req.Context())
-	second := &secondRequest{cancel: cancel, done: make(chan struct{})}
-	isSent := c.background.spawn(func() {
-		defer close(second.done)
-		res := c.sendSecond(ctx, p.req)
-		if res != nil && pending.claim(p, res) {
-			p.cancel()
+	v.hasRetried = true
+	var second *cacheFill
+	c.store.table.update(a.Key.ID, func(e *tableEntry) {
+		if !slices.Contains(e.fills, first) || c.store.table.pending.Load() >= maxPendingFills {
 			return
 		}
-		closeBody(res)
-	})
-	if isSent {
-		p.second = second
-	}
-}
-
-// sendSecond sends req once more, to one origin. It returns nil unless the status is 2xx or 304, since an origin that
-// is busy with the first request may refuse another. The owning edge has had its time by now.
-func (c *Cache) sendSecond(ctx context.Context, req *http.Request) *http.Response {
-	attempts := new(search.Attempts)
-	attempts.Reserve(maxReserve)
-	attempts.DoubtLack(true)
-	ctx = uplink.WithDemand(proxy.WithSharedKey(ctx, ""), new(uplink.Demand))
-	res, err := c.roundTrip(req.Clone(ctx), attempts)
-	if err != nil {
-		return nil
-	}
-	if res.StatusCode/100 != 2 && res.StatusCode != http.StatusNotModified {
-		closeBody(res)
-		return nil
-	}
-	return res
-}
-
-// maxReserve leaves a request no attempts at further origins.
-const maxReserve = 1 << 30
-
-// cancelSecond cancels the second requests that have no response yet, and reports whether there were any.
-func (s *pendingRequests) cancelSecond() (wasPending bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for _, p := range s.requests {
-		if p.second != nil && p.winner == nil && !proxy.IsClosed(p.second.done) {
-			p.second.cancel()
-			wasPending = true
+		if f := v.newSecond(first, a); first.race.enter(f, clientIDOf(v.req)) {
+			second = f
+			e.fills = append(e.fills, f)
 		}
+	})
+	if second == nil {
+		return
 	}
-	return wasPending
+	if !c.background.spawn(second.run) {
+		second.fail(&proxy.Refusal{Reason: proxy.Draining})
+	}
+	p.fill = second
+	p.request = a
+	p.hasStartedFill = true
+}
+
+// newSecond returns the fill that repeats first with the viewer's request a. Their table entry must be locked.
+func (v *viewerRequest) newSecond(first *cacheFill, a *fillRequest) *cacheFill {
+	if first.request.IsMadeOwn {
+		a = v.ownRequest(*a)
+	}
+	f := v.c.newFill(a, nil, nil, &v.attempts)
+	f.first = first
+	f.cached = first.cached
+	f.decodableOnly = first.decodableOnly
+	if f.cached != nil && f.cachedMeta().hasUsableValidator() {
+		f.stale = f.cached
+	}
+	if a.IsAnonymous() {
+		f.slice = first.slice
+	}
+	return f
+}
+
+// hasLost reports whether f is a second fill that has finished without a result.
+func (f *cacheFill) hasLost() bool { return f.first != nil && !f.first.race.isSuperseded() }
+
+// runSecond is the start of run for a second fill. It sends one request, to one origin: the owning edge has had its
+// time by now. Unless that wins, it finishes the fill and returns nil.
+func (f *cacheFill) runSecond(ctx context.Context, idle *originbody.IdleTimer) *http.Response {
+	race := &f.first.race
+	var res *http.Response
+	var err error
+	if race.start(idle.Stop) {
+		f.attempts.SetRepeat(true)
+		res, err = f.send(ctx)
+		f.attempts.SetRepeat(false)
+	}
+	isFile := res != nil && mayWin(res) &&
+		sharing.DenialOf(f.request.Class, res.StatusCode, res.Header) == sharing.NotDenied
+	if isFile && race.win() {
+		return res
+	}
+	closeBody(res)
+	race.lose(!lacksRoom(err))
+	f.finish(outcomeRetry, nil)
+	return nil
+}
+
+// lacksRoom reports whether a request has not been sent because the origins are full.
+func lacksRoom(err error) bool { return err != nil && proxy.Refused(err).Reason == proxy.Full }
+
+// settleRace is called when a first fill has its result. It returns the finished second fill if that has won.
+func (f *cacheFill) settleRace(ctx context.Context, res *http.Response, err error) *cacheFill {
+	hasFailed := err != nil || mayBeSuperseded(res)
+	if second, _ := f.race.entry(); second != nil && hasFailed {
+		f.race.hasFailedFirst = !f.race.isSuperseded()
+		proxy.Wait(ctx, second.done)
+	}
+	f.race.stop()
+	if !f.race.isSuperseded() {
+		return nil
+	}
+	second, _ := f.race.entry()
+	<-second.done // or its object could replace that of f
+	return second
+}
+
+// yieldsTo reports whether the result of a first fill, whose response may be nil, is dropped for that of the second. It
+// also expires the second's copy, which may be an unfinished file. A live manifest has been replaced by now.
+func (f *cacheFill) yieldsTo(second *cacheFill, res *http.Response) bool {
+	if o := second.result.object; o != nil && !f.race.hasFailedFirst {
+		if o.meta.Load().Class.IsLive() {
+			return true
+		}
+		o.purge(true)
+	}
+	return res == nil || !mayWin(res)
+}
+
+// awaitsFirst reports whether the viewer keeps waiting for the fill f after a second one has won. Its leader would do
+// so without the edge, unless it is the one that has retried.
+func (v *viewerRequest) awaitsFirst(f *cacheFill) bool {
+	_, retrier := f.race.entry()
+	return v.leads(f) && retrier != clientIDOf(v.req) && !media.ClassOfPath(v.req.URL.Path).IsManifest()
+}
+
+// isOpen reports whether viewers may join f. Of two fills in a race, that is the first until the second has won.
+func (f *cacheFill) isOpen() bool {
+	if f.first != nil {
+		return f.first.race.isSuperseded()
+	}
+	return !f.race.isSuperseded()
 }

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"net/http"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"weir/cache/internal/sharing"
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/format/manifesturi"
+	"weir/proxy/format/playlist"
 	"weir/proxy/policy/search"
 	"weir/proxy/traffic/manifest"
 )
@@ -25,6 +27,7 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 		t.setRangeVerdict(m)
 		return
 	}
+	m.HasLifetime = hasLifetime(m.Header, t.responseTime)
 	ttl := t.ruleTTL(m, status)
 	m.HasRuleTTL = ttl > 0
 	if m.HasRuleTTL {
@@ -38,6 +41,9 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 	}
 	byOrigin := rules.Evaluate(&http.Request{Header: t.request.CachingHeader()}, status, plain.Header, t.responseTime)
 	m.Verdict = t.c.applyMediaRules(m.Class, t.playlist, &plain, byOrigin, t.request)
+	if !byOrigin.Explicit && t.mayBeSnapshot(m) {
+		m.Verdict.Fresh = min(m.Verdict.Fresh, snapshotTTL)
+	}
 	m.Verdict.Fresh = max(m.Verdict.Fresh, t.result.retryAfter)
 	m.Age = rules.InitialAge(h, t.requestTime, t.responseTime)
 	isOriginLifetime := byOrigin.Explicit && m.Verdict.Fresh == byOrigin.Fresh
@@ -49,6 +55,21 @@ func (t *fillResponse) setVerdict(m *objectMetadata, status int, h http.Header) 
 		m.Age = max(t.ageWithinOwnTTL(m, h), m.Verdict.Fresh-expiredMediaTTL)
 	}
 }
+
+// snapshotTTL is the lifetime of media that may be made for each request.
+const snapshotTTL = time.Second
+
+// mayBeSnapshot reports whether a response without a lifetime has no sign of being a file or a segment, as a camera's
+// latest clip has none.
+func (t *fillResponse) mayBeSnapshot(m *objectMetadata) bool {
+	if m.Class != media.Segment || !m.isSuccess() || rules.ConditionalHeader(m.Header) != nil {
+		return false
+	}
+	return !hasSegmentName(t.request.Path) && !t.c.isListed(m.fileID())
+}
+
+// hasSegmentName reports whether a stored file is named like a segment. One such as 7.ts is no continuous stream then.
+func hasSegmentName(name string) bool { return playlist.IsSegmentName(name) || path.Ext(name) == ".ts" }
 
 // expiredMediaTTL is how long viewers share media that has outlived its max-age at a CDN.
 const expiredMediaTTL = 2 * time.Second
@@ -76,7 +97,7 @@ func (c *Cache) applyMediaRules(
 	if !c.hasMediaRules(cl) && cl != media.EncryptionKey || c.options().Media != mediaAware {
 		return v
 	}
-	r := live.Response{Key: a.Key, Class: cl, Status: m.Status, Manifest: info}
+	r := live.Response{Key: a.Key, Name: a.Name, Class: cl, Status: m.Status, Manifest: info}
 	if !v.Explicit { // parsing the dates is 2% of the CPU of a small miss
 		r.FileAge, r.HasFileAge = m.fileAge()
 	}
@@ -112,7 +133,7 @@ func (t *fillResponse) allowCoalescing(m *objectMetadata) {
 func (t *fillResponse) checkStorable(m *objectMetadata) {
 	switch v := &m.Verdict; {
 	case !v.Store:
-	case t.request.IsChecked() && !t.isForAllAccepted(m):
+	case t.request.NamesViewer && m.Status >= http.StatusBadRequest, t.request.IsChecked() && !t.isForAllAccepted(m):
 		v.Store = false
 	case t.isPersonalManifest(m):
 		v.Store = false
@@ -155,10 +176,10 @@ func (t *fillResponse) bypassIfForEdge() bool {
 		return false
 	}
 	isFile := t.res.StatusCode < http.StatusBadRequest
-	if isFile && !a.IsDocument {
+	if isFile && !a.IsDocument && a.Requester() != sharing.ByOwner {
 		t.c.sharing.RecordSharing(a.Key, a.Path, false)
 	}
-	isOwn := a.IsForLeader() && !(a.Class.IsManifest() && a.LacksTokens())
+	isOwn := a.IsForLeader() && !(a.Class.IsManifest() && t.mayOpenOtherSession())
 	if names, _ := rules.VaryOf(t.res.Header); isOwn && !slices.Contains(names, "X-Forwarded-Host") {
 		return false
 	}

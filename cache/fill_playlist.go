@@ -15,7 +15,6 @@ import (
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
-	"weir/proxy/policy/renumber"
 	"weir/proxy/traffic/manifest"
 )
 
@@ -88,7 +87,7 @@ func (t *fillResponse) readPlaylist(m *objectMetadata) error {
 	if !cl.IsManifest() {
 		return nil
 	}
-	data, err := t.c.buffers.Peek(&t.body, manifest.MaxSize+1)
+	data, err := t.c.buffers.PeekSized(&t.body, manifest.MaxSize+1, t.res.ContentLength)
 	if err != nil || len(data) > manifest.MaxSize {
 		return err
 	}
@@ -111,9 +110,8 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 		return
 	}
 	t.c.streams.Add(t.request.Path, text) // the balancer has not seen one that comes from a peer
-	follower, ok := t.c.env.Origins.(renumber.Follower)
-	if ok && t.playlist.Live() && t.c.env.Neighbors.Edges != nil && sharing.IsFromEdge(t.res.Header) {
-		follower.FollowPlaylist(t.request.httpRequest(t.ctx), t.res, text)
+	if t.playlist.Live() && t.c.env.Neighbors.Edges != nil && sharing.IsFromEdge(t.res.Header) {
+		t.c.env.Origins.FollowPlaylist(t.request.httpRequest(t.ctx), t.res, text)
 	}
 	t.playlist.SetLastModified(m.Header, t.responseTime)
 	t.playlist.SetETag(m.Header, text)
@@ -131,6 +129,10 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 func (t *fillResponse) keepNewerPlaylist(m *objectMetadata) bool {
 	o, name := t.cached, m.streamName()
 	if o == nil || t.playlist == nil || !m.Verdict.Store {
+		return false
+	}
+	kept := o.meta.Load().Requester
+	if kept == sharing.ByOwner || (kept > m.Requester && t.request.IsFromPeer) { // see isWithheldFrom
 		return false
 	}
 	if latest, _ := t.c.getLatest(name); latest != o || o.meta.Load().Variant != m.Variant ||
@@ -172,10 +174,13 @@ func (v *viewerRequest) trackUnstoredPlaylist(res *http.Response) {
 	}
 	isPrivate := httpguts.HeaderValuesContainsToken(res.Header["Cache-Control"], "private")
 	isUnstored := isPrivate || rules.DirectivesOf(res.Header).NoStore
+	info, _ := v.peekManifest(res)
+	v.c.learnRenditions(v.sharedKey, info)
+	v.c.learnClocks(info, v.key.Host())
 	if !isUnstored || !v.c.hasMediaRules(class) {
 		return
 	}
-	switch info, _ := v.peekManifest(res); {
+	switch {
 	case info == nil:
 	case !v.isIdentified(res, isPrivate):
 		m := &objectMetadata{Path: keys.NameOf(v.req.URL.Path, v.req.URL.RawPath), Class: info.Class}

@@ -163,7 +163,7 @@ func TestOriginClockSkew(t *testing.T) {
 		f("/live/i.m3u8", 1)
 		f("/live/i.mpd", 1)
 		f("/live/1.ts", 1)
-		f("/live/none.ts", 1)
+		f("/live/none.ts", 2) // the first viewer's own, and the shared one
 		gets := 5
 		if t.player.startsWith("GET") {
 			gets *= 2
@@ -208,10 +208,10 @@ func TestSingleViewerGetsNewestPlaylist(t *testing.T) {
 // A viewer whose stale copy it replaces at that moment does not wait again.
 func TestViewerWaitsForPlaylistOnce(t *testing.T) {
 	inBubble(t, func(t bubble) {
-		l := newLiveOrigin(10)
+		l, began := newLiveOrigin(10), time.Now()
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			time.Sleep(staleWait)
-			l.first.Add(1)
+			l.first.Store(10 + int64(time.Since(began)/time.Second))
 			l.ServeHTTP(w, req)
 		}, func(o *Options) { o.Prefetch = 0 })
 		for range 20 { // repeat, because the timers of a round fire in any order

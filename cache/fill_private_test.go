@@ -3,6 +3,7 @@ package cache
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
@@ -50,7 +51,7 @@ func TestPrivateFilesCostFewExtraRequests(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveToAddresses(map[bool]string{true: "private", false: "max-age=60"}[req.URL.Path < "/x"])(w, req)
-		})
+		}).public()
 		r.viewer = "192.0.2.1"
 		for n := range 20 {
 			r.get(fmt.Sprintf("/%d.ts", n))
@@ -96,8 +97,11 @@ func TestManifestWithACredentialIsNotShared(t *testing.T) {
 					r.setRules("/#unkeyed=token,ttl=1h")
 					own := r.get(c.target, c.header...)
 					path, _, _ := strings.Cut(c.target, "?")
-					if got := r.get(path); own.body != c.body || c.isShared != (got.StatusCode == http.StatusOK) {
-						t.Errorf("the subscriber got %q, and a stranger %d", own.body, got.StatusCode)
+					isStored := slices.ContainsFunc(r.store.table.variants(path), func(o *object) bool {
+						return !o.meta.Load().isPersonal() && !o.meta.Load().hasCredentials()
+					})
+					if got := r.get(path); own.body != c.body || c.isShared != isStored || got.StatusCode == http.StatusOK {
+						t.Errorf("the subscriber got %q, and a stranger %d; stored: %v", own.body, got.StatusCode, isStored)
 					}
 				})
 			})

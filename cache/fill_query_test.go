@@ -66,6 +66,7 @@ func TestRequiredParametersReachTheOrigin(t *testing.T) {
 func TestViewersWithEqualParametersShare(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, requireToken(403, "max-age=600"), func(o *Options) { o.Dir, o.Disk = t.TempDir(), 64<<20 })
+		r.public()
 		for n := range 10 {
 			together(5, func(int) { r.expect(r.get(fmt.Sprintf("/a/%d.ts?token=good", n)), 200, "good", "") })
 		}
@@ -76,7 +77,7 @@ func TestViewersWithEqualParametersShare(t *testing.T) {
 		if res := r.Hit(&proxy.FastRequest{Path: "/a/0.ts", Query: "token=good", Viewer: &proxy.Viewer{}}); res != nil {
 			t.Errorf("the fast path serves %s", res.Header)
 		}
-		if listed, _ := r.listObjects("/", 100); strings.Contains(fmt.Sprint(listed), "good") {
+		if listed, _ := r.ListObjects("/", 100); strings.Contains(fmt.Sprint(listed), "good") {
 			t.Errorf("the token is listed: %v", listed)
 		}
 		if r.store.table.variants("/a/9.ts?token=good")[0].Durable() {
@@ -96,7 +97,7 @@ func TestSharingResumesWhenParametersAreNoLongerNeeded(t *testing.T) {
 				w.WriteHeader(http.StatusUnauthorized)
 			}
 			fmt.Fprint(w, "x")
-		})
+		}).public()
 		for n := range 100 {
 			isOpen.Store(n > 5)
 			r.get(fmt.Sprintf("/a/%d.ts?token=a", n))
@@ -155,7 +156,7 @@ func TestMissingFileIsNotRequestedPerToken(t *testing.T) {
 		for range 2 {
 			together(20, func(i int) { r.expect(r.get(fmt.Sprint("/i.m3u8?token=", i)), 404, "*", "") })
 		}
-		r.expectOriginRequests("", 1+sharing.ProbeBurst)
+		r.expectOriginRequests("", 2+sharing.ProbeBurst) // with the first viewer's own
 	})
 }
 
@@ -212,7 +213,7 @@ func TestAudienceWaitsForTheProbes(t *testing.T) {
 		together(100, func(i int) {
 			r.expect(r.get(fmt.Sprint("/a/1.ts?token=good", i)), 200, fmt.Sprint("good", i), "")
 		})
-		if n := len(r.origin.requests("")); n > 100+3 {
+		if n := len(r.origin.requests("")); n > 100+4 {
 			t.Errorf("100 viewers took %d requests", n)
 		}
 	})
@@ -221,11 +222,11 @@ func TestAudienceWaitsForTheProbes(t *testing.T) {
 // dropping makes an upstream fail some requests as the balancer does after a closed connection.
 func dropping(isDropped func(*http.Request) bool) func(proxy.Upstream) proxy.Upstream {
 	return func(u proxy.Upstream) proxy.Upstream {
-		return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+		return &proxytest.Upstream{FetchFunc: func(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
 			if isDropped(req) {
 				return nil, &proxy.Refusal{Reason: proxy.OriginBad}
 			}
-			return u.RoundTrip(req)
+			return u.Fetch(req, o)
 		}}
 	}
 }

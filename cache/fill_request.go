@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/http"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/credential"
 	"weir/cache/internal/live"
 	"weir/cache/internal/media"
@@ -24,8 +25,12 @@ type fillRequest struct {
 	byteRange  live.RangeRequest
 	trace      *outcome.Trace // of the viewer's request; may be nil
 
+	viewer      check.Viewer // its leader; 0 for a request of the edge itself
+	sharedQuery string       // Key.Query before MakeOwn
+
 	viewerRange  http.Header // see rangeOf
 	awaitsOthers bool        // see coldDocument
+	knownCopies  int         // of a cold document, at its lookup
 	isBackground bool        // it is a prefetch, or warms the cache
 }
 
@@ -45,6 +50,9 @@ func (c *Cache) edgeFor(req *http.Request) sharing.Edge {
 func (c *Cache) newFillRequest(req *http.Request) *fillRequest {
 	a := &fillRequest{Request: c.sharing.NewRequest(req, c.edgeFor(req)), trace: outcome.TraceOf(req.Context())}
 	a.directives = c.directivesOf(req, a.Key)
+	if a.Key.Query != "" && c.optionsOf(a.Path).isPublic {
+		a.AssumePublic()
+	}
 	return a
 }
 
@@ -76,6 +84,9 @@ func (c *Cache) newRefetchRequest(m *objectMetadata) *fillRequest {
 
 // canValidate reports whether this request may revalidate the cached object for all its viewers.
 func (a *fillRequest) canValidate(m *objectMetadata) bool {
+	if m.Requester >= sharing.ByViewer && !a.HasCredentialHeader() { // each viewer's check has its site and player
+		return true
+	}
 	return a.IsPersonalFill() == m.isPersonal() && a.CanValidate(m.Vary, m.Verdict.Shared)
 }
 
@@ -92,17 +103,14 @@ func (a *fillRequest) isSatisfiedBy(o *object, viewerHeader http.Header) bool {
 	return o.matches(sent)
 }
 
-// roundTrip sends a request upstream and counts it. attempts is the budget of the viewer's request, or nil for a
+// roundTrip sends a request upstream and counts it. opts.Attempts is the budget of the viewer's request, or nil for a
 // request that has one of its own, such as that for a slice.
-func (c *Cache) roundTrip(req *http.Request, attempts *search.Attempts) (*http.Response, error) {
-	if attempts == nil {
-		attempts = new(search.Attempts)
+func (c *Cache) roundTrip(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+	if opts.Attempts == nil {
+		opts.Attempts = new(search.Attempts)
 	}
 	c.metrics.originRequests.inc()
-	if search.AttemptsOf(req.Context()) != attempts {
-		req = req.WithContext(search.WithAttempts(req.Context(), attempts))
-	}
-	res, err := c.env.Upstream.RoundTrip(req)
+	res, err := c.env.Upstream.Fetch(req, opts)
 	if err != nil {
 		return nil, proxy.Refused(err)
 	}

@@ -18,10 +18,10 @@ import (
 
 	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
-	"weir/cache/internal/popularity"
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/internal/store"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/protocol/forward"
@@ -54,6 +54,8 @@ func (t *fillResponse) handle() {
 			Reason: proxy.OriginBad, Err: fmt.Errorf("unexpected status %s", t.res.Status),
 		})
 	case t.result.isFailure && t.serveStaleOnFailure():
+	case t.result.isForLeader && t.request.OpensSession(t.res) && t.mayOpenOtherSession():
+		t.finish(outcomeRetry, nil)
 	case t.result.isForLeader:
 		t.handToLeader()
 	case t.request.byteRange.IsValid() && t.handleRange():
@@ -100,9 +102,7 @@ func (t *fillResponse) handleNotModified() {
 	}
 	forward.Response(t.res, t.c.id)
 	t.res.Header.Del("Set-Cookie") // the cookie belongs to the viewer that triggered the revalidation
-	if t.request.IsChecked() {
-		t.request.RemoveCredentials(t.res.Header)
-	}
+	t.request.RemoveCredentials(t.res.Header)
 	m := o.update(func(m *objectMetadata) {
 		m.Header = rules.Freshened(m.Header, t.res.Header)
 		if t.c.hasMediaRules(m.Class) {
@@ -111,6 +111,7 @@ func (t *fillResponse) handleNotModified() {
 		m.Asked, m.Answered, m.Query = t.requestTime, t.responseTime, t.request.Key.Query
 		m.Accepted = sharing.AcceptedAt(t.res.Header)
 		t.setVerdict(m, m.Status, t.res.Header)
+		t.renewRequester(m)
 		if t.request.HasUnkeyedCookies() && !m.Verdict.Shared { // the same rule as in checkStorable
 			m.Verdict.Store, m.Verdict.Why = false, rules.HasCookie
 		}
@@ -150,6 +151,7 @@ func (t *fillResponse) handleComplete() {
 	t.setVerdict(m, m.Status, t.res.Header)
 	t.allowCoalescing(m)
 	t.checkStorable(m)
+	t.result.unstored = m
 	if t.isHalfWritten(m) && t.serveStale(true) || t.keepNewerPlaylist(m) {
 		return
 	}
@@ -209,9 +211,7 @@ func (t *fillResponse) newMeta() *objectMetadata {
 	forward.Response(&viewers, t.c.id)
 	h := viewers.Header
 	rules.Strip(h)
-	if t.request.IsChecked() {
-		t.request.RemoveCredentials(h)
-	}
+	t.request.RemoveCredentials(h)
 	m := &objectMetadata{
 		BaseMetadata: store.BaseMetadata{
 			ID: rand.Uint64(), Key: t.request.Key.ID, Size: -1, Chunk: t.c.store.tiers.ChunkFor(-1),
@@ -231,6 +231,8 @@ func (t *fillResponse) newMeta() *objectMetadata {
 		m.Class = t.request.Class
 	}
 	t.setVariant(m)
+	t.setRequester(m)
+	t.setEdition(m)
 	return m
 }
 
@@ -289,6 +291,9 @@ func (t *fillResponse) handToLeader() {
 	if t.cached != nil && t.res.StatusCode < 400 && !t.result.isForLeader {
 		t.cached.Invalidate() // superseded by the uncacheable response
 	}
+	if a := t.request; a.Requester() == sharing.ByOwner && !a.HasKeyedCredential() { // a shared fill may be storable
+		t.result.isForLeader = true
+	}
 	t.finish(outcomePrivate, t.markUncacheable)
 	if t.private == nil {
 		return
@@ -323,8 +328,10 @@ func (h *leaderResponseBody) Close() error {
 // to start with; the fill is then unfinished and the body can still be read from its start.
 func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	m.Audience = t.traitsOf(m)
+	m.IsPermitted = t.inheritsPermission(m, t.cachedMeta())
 	o := newObject(t.c.store, m)
 	o.hasSeveralClients.Store((b.Partial && !t.hasOwnLink) || (t.request.IsDocument && !m.isPersonal()))
+	t.setLineage(o)
 	b.Begin(&o.Object)
 	t.incoming = b
 	if t.data != nil { // a buffered playlist is published complete
@@ -336,12 +343,19 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 		t.publish(o)
 		return true
 	}
-	if err := b.Reserve(t.ctx); err != nil {
+	if err := b.Reserve(t.ctx, t.demand); err != nil {
 		b.End(err)
 		return false
 	}
 	o.fillTrace.Store(t.trace)
 	defer o.fillTrace.Store(nil)
+	if m.Sliced && t.result.isFromOwner {
+		span := rules.ByteRange{From: b.From, To: m.Size}
+		if b.Partial {
+			span.To = b.To
+		}
+		defer o.pending.watchOwner(span, t.idle.Cancel)()
+	}
 	t.publish(o)
 	err := originbody.CauseOf(t.ctx, b.Run(t.ctx, t.body))
 	isInterrupted := err != nil && !errors.Is(err, store.ErrAbandoned) && !errors.Is(err, store.ErrNoMemory)
@@ -356,6 +370,13 @@ func (t *fillResponse) fillObject(m *objectMetadata, b *store.Fill) bool {
 	return true
 }
 
+func (f *cacheFill) cachedMeta() *objectMetadata {
+	if f.cached == nil {
+		return nil
+	}
+	return f.cached.meta.Load()
+}
+
 // endBody ends b, which wrote the response body into the cache. If err is nil, it increments the counter of stored
 // objects.
 func (t *fillResponse) endBody(b *store.Fill, err error) {
@@ -368,8 +389,10 @@ func (t *fillResponse) endBody(b *store.Fill, err error) {
 // publish adds o to the object table, so that lookups find it, and wakes the viewers that wait for this fill.
 func (t *fillResponse) publish(o *object) {
 	t.result.object, t.result.outcome = o, outcomeStored
+	t.prepareSharing(o)
 	m := o.meta.Load()
 	t.c.onPlaylist(o, t.playlist, t.cached) // first, before any viewer can request the segments that it lists
+	t.c.expireOvertakenMPD(m)
 	t.c.store.table.insert(o, t.cacheFill)
 	// Load any older copies that the startup disk scan found during this fill, so that they are discarded.
 	t.c.store.loadStubs(m.Key)
@@ -404,7 +427,7 @@ func (t *fillResponse) traitsOf(m *objectMetadata) popularity.Traits {
 	if traits.IsLive || t.c.env.Neighbors.Edges == nil { // without Edges, each edge fills from the origin
 		return traits
 	}
-	if key := proxy.SharedKey(t.c.withOwner(t.ctx, t.request)); key != "" {
+	if key := t.c.routeOf(t.request).SharedKey; key != "" {
 		_, isOwner := t.c.env.Peers.Owner(key)
 		traits.IsCopy = !isOwner
 	}

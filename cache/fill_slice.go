@@ -16,17 +16,13 @@ import (
 	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/policy/search"
-	"weir/proxy/protocol/forward"
 )
 
 // ReadPart implements store.CacheCallbacks.
-func (s *storage) ReadPart(
-	ctx context.Context, info store.MetadataProvider, from, to int64, read func(context.Context, io.Reader) error,
-) error {
+func (s *storage) ReadPart(ctx context.Context, info store.MetadataProvider, part store.Slice) error {
 	o := info.(*object)
-	slice := sliceRequest{meta: o.meta.Load(), object: o, from: from, to: to}
-	return s.source.readRange(ctx, slice, read)
+	slice := sliceRequest{meta: o.meta.Load(), object: o, from: part.From, to: part.To, demand: part.Demand}
+	return s.source.readRange(ctx, slice, part.Read)
 }
 
 // A sliceRequest is for missing bytes of a cached object.
@@ -35,11 +31,14 @@ type sliceRequest struct {
 	client   netip.Addr        // of the viewer that needs them, if the origin may check it
 	trace    *outcome.Trace    // of that viewer's request
 	claim    *credential.Claim // likewise; may be nil
+	own      *sharing.Request  // likewise, for a copy that was fetched with a viewer's rights
 	referer  []string          // likewise, for a personal copy
 	from, to int64
+	demand   *proxy.Demand // may be nil
 
-	object *object                                     // nil unless other viewers may wait for these bytes
-	send   func(*http.Request) (*http.Response, error) // replaces Cache.sendFill; may be nil
+	object  *object             // nil unless other viewers may wait for these bytes
+	send    originbody.SendFunc // replaces Cache.sendFill; may be nil
+	onOwner func()              // called if the owning edge responds for object
 }
 
 // sliceRequest returns the request for missing bytes that this viewer needs. It has the viewer's own unkeyed
@@ -50,16 +49,20 @@ func (v *viewerRequest) sliceRequest(m *objectMetadata) sliceRequest {
 		own.Query = v.key.Query
 		m = &own
 	}
-	return sliceRequest{
+	r := sliceRequest{
 		meta: m, client: sharing.ClientOf(v.req), trace: outcome.TraceOf(v.req.Context()), claim: v.claim,
 		referer: v.req.Header["Referer"],
 	}
+	if m.Requester >= sharing.ByViewer {
+		r.own = &v.ownRequest(*v.fillRequest()).Request
+	}
+	return r
 }
 
 // sliceFetcher returns a function that fetches the slices of s for this viewer, and may outlive the request. It returns
 // nil if they are all cached, and the same for all viewers.
 func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteRange) store.SliceFetcher {
-	isSameForAll := m.Query == "" && v.key.Query == "" && len(m.Vary) == 0
+	isSameForAll := m.Query == "" && v.key.Query == "" && len(m.Vary) == 0 && m.Requester == sharing.ByEdge
 	if !m.Sliced || isSameForAll && !o.HasGap(s.From, s.To) {
 		return nil
 	}
@@ -70,10 +73,11 @@ func (v *viewerRequest) sliceFetcher(o *object, m *objectMetadata, s rules.ByteR
 
 // fetcherFor returns a function that sends own with other ranges.
 func (c *Cache) fetcherFor(own sliceRequest) store.SliceFetcher {
-	return func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
+	return func(ctx context.Context, part store.Slice) error {
 		r := own
-		r.from, r.to = from, to
-		return c.readRange(ctx, r, read)
+		r.from, r.to = part.From, part.To
+		r.demand = part.Demand
+		return c.readRange(ctx, r, part.Read)
 	}
 }
 
@@ -84,6 +88,12 @@ func (c *Cache) readRange(
 	defer proxy.Recover(c.log, proxy.ScopeFill, func(e error) { err = e })
 	ctx, idle := originbody.WithIdleTimeout(ctx, c.opt.Timeout)
 	defer idle.Stop()
+	stopWatching := func() {}
+	defer func() { stopWatching() }()
+	r.onOwner = func() {
+		stopWatching()
+		stopWatching = r.object.pending.watchOwner(rules.ByteRange{From: r.from, To: r.to}, idle.Cancel)
+	}
 	body := c.newRangeBody(ctx, r)
 	defer body.Close() //nolint:errcheck // read-only
 	return originbody.CauseOf(ctx, read(ctx, idle.Wrap(body)))
@@ -96,37 +106,48 @@ func (c *Cache) newRangeBody(ctx context.Context, r sliceRequest) *originbody.Ra
 	if m.isPersonal() && r.referer != nil {
 		a.Header["Referer"] = r.referer
 	}
+	if r.own != nil {
+		a.Request = *r.own
+	}
 	if r.claim != nil {
 		a.Request = r.claim.WithCredentials().Request()
 		a.Header = maps.Clone(a.Header)
 		sharing.SetScheme(a.Header, m.isForHTTPS())
 	}
-	file := c.originFile(ctx, a)
-	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked()
+	file := c.originFile(ctx, a, r.demand)
+	file.Header, file.Size, file.HasUnkeyed = m.Header, m.Size, m.Query != m.keyedQuery() || a.IsChecked() || a.NamesViewer
 	span := rules.ByteRange{From: r.from, To: r.to}
 	switch {
 	case r.send != nil:
 		file.Send = r.send
 	case r.object != nil:
-		file.Send = func(req *http.Request) (*http.Response, error) {
-			if r.object.responses.Load() == 0 {
-				req = req.WithContext(forward.WithRestart(req.Context()))
+		file.Send = func(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+			opts.CanRestart = r.object.responses.Load() == 0
+			if r.object.pending.isOwnerStalled() {
+				opts.SharedKey, opts.RelayKey = "", ownerKey(a.Path)
 			}
-			p := &pendingRequest{req: req, span: span, attempts: new(search.Attempts)}
-			return c.sendPending(&r.object.pendingSlices, a, p)
+			res, err := c.sendPending(&r.object.pending, a, &pendingRequest{req: req, opts: opts, span: span})
+			if err == nil && c.isFromOwner(opts, res) {
+				r.onOwner()
+			}
+			return res, err
 		}
 	}
 	return file.Open(span)
 }
 
 // originFile returns the file that a requests, without its version.
-func (c *Cache) originFile(ctx context.Context, a *fillRequest) originbody.File {
-	newRequest := func() *http.Request { return a.httpRequest(c.withOwner(ctx, a)) }
-	send := func(req *http.Request) (*http.Response, error) { return c.sendFill(a, req, nil) }
+func (c *Cache) originFile(ctx context.Context, a *fillRequest, demand *proxy.Demand) originbody.File {
+	newRequest := func() (*http.Request, proxy.FetchOptions) {
+		opts := c.routeOf(a)
+		opts.Demand = demand
+		return a.httpRequest(ctx), opts
+	}
+	send := func(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+		return c.sendFill(a, req, opts)
+	}
 	return originbody.File{NewRequest: newRequest, Send: send}
 }
-
-func (c *Cache) sendForSlice(req *http.Request) (*http.Response, error) { return c.roundTrip(req, nil) }
 
 // minSuffix is the fewest bytes that are requested from the end of a file, so that a small one arrives whole.
 const minSuffix = 32 << 10
@@ -199,13 +220,16 @@ func (t *fillResponse) handleSlice() {
 		t.discardSlice(m, size)
 		return
 	}
-	file := t.c.originFile(t.ctx, t.request)
+	file := t.c.originFile(t.ctx, t.request, t.demand)
 	file.Header, file.Size = m.Header, size
 	body := file.Continue(requested, t.res.Body, s.To) // the response may hold only a part
 	t.body = t.idle.Wrap(body)
 	defer body.Close() //nolint:errcheck // read-only
 	m.Chunk = t.c.store.tiers.ChunkFor(size)
 	own := sliceRequest{meta: m, client: t.request.Client, trace: t.request.trace, claim: t.request.claim}
+	if t.request.NamesViewer {
+		own.own = &t.request.Request
+	}
 	b := &store.Fill{From: s.From, To: requested.To, Partial: true, Fetch: t.c.fetcherFor(own)}
 	if skip := m.Chunk - s.From%m.Chunk; skip < m.Chunk && t.slice.From < 0 && t.slice.To == t.c.opt.slice() {
 		// The suffix reaches further back than the viewer's, so its first chunk is not worth completing.
@@ -242,7 +266,8 @@ func (t *fillResponse) markUnsliceable(e *tableEntry) {
 // handleUnrequestedPartial handles a 206 response to a request without Range. It fetches the rest, so that a part is
 // never served as the whole.
 func (t *fillResponse) handleUnrequestedPartial() {
-	if err := t.c.originFile(t.ctx, t.request).CompleteChecked(t.res, &t.c.buffers, t.idle); err != nil {
+	file := t.c.originFile(t.ctx, t.request, t.demand)
+	if err := file.CompleteChecked(t.res, &t.c.buffers, t.idle); err != nil {
 		t.failOrServeStale(&proxy.Refusal{Reason: proxy.OriginBad, Err: originbody.CauseOf(t.ctx, err)})
 		return
 	}

@@ -271,7 +271,7 @@ func TestFailedRevalidationKeepsFile(t *testing.T) {
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return
 			}
-			if req.Header["If-None-Match"] == nil {
+			if req.Header["If-None-Match"] == nil && req.Header.Get("Range") != "bytes=0-0" {
 				downloads.Add(1)
 			}
 			w.Header().Set("Etag", `"a"`)
@@ -418,11 +418,11 @@ func TestOriginRequestContextsAreCanceled(t *testing.T) {
 	var mu sync.Mutex
 	var requested []context.Context
 	note := func(u proxy.Upstream) proxy.Upstream {
-		return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+		return &proxytest.Upstream{FetchFunc: func(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
 			mu.Lock()
 			requested = append(requested, req.Context())
 			mu.Unlock()
-			return u.RoundTrip(req)
+			return u.Fetch(req, o)
 		}}
 	}
 	body := randomBytes(5 << 20)

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
 )
 
@@ -21,10 +20,10 @@ func TestFillWaitsLongerIfNothingElseCouldAnswer(t *testing.T) {
 		inBubble(t, func(t bubble) {
 			var late atomic.Int64
 			withOrigins := func(u proxy.Upstream) proxy.Upstream {
-				return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
-					search.AttemptsOf(req.Context()).SetOrigins(s.origins)
-					search.AttemptsOf(req.Context()).WatchLimit(func() bool { return s.isFull })
-					return u.RoundTrip(req)
+				return &proxytest.Upstream{FetchFunc: func(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
+					o.Attempts.SetOrigins(s.origins)
+					o.Attempts.WatchLimit(func() bool { return s.isFull })
+					return u.Fetch(req, o)
 				}}
 			}
 			r := startCacheWith(t, withOrigins, func(w http.ResponseWriter, req *http.Request) {

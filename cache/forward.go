@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/media"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/rules"
@@ -12,6 +13,7 @@ import (
 	"weir/cache/keys"
 	"weir/proxy"
 	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/verdict"
 	"weir/proxy/protocol/forward"
 )
 
@@ -21,16 +23,16 @@ type uncachedRequest struct {
 	response *http.Response // a response that a fill has already received, or nil
 }
 
-type uncachedRequestKey struct{}
-
 // forward proxies the request without caching. reason is the fwd parameter of Cache-Status (RFC 9211). If given is not
 // nil, it is served instead of contacting the origin.
 func (v *viewerRequest) forward(reason string, given *http.Response) step {
 	v.status = cacheStatus{fwd: reason}
+	if v.isFromPeer() && v.claim == nil && sharing.ClientOf(v.req).IsValid() { // the answer is for the peer's viewer
+		v.status.check = check.Verdict{Standing: check.Accepted, ViewerLeft: check.ViewerTTL, AnyoneLeft: verdict.TTL}
+	}
 	v.c.metrics.passed.inc()
-	proxy.CountDelivery(v.ticket, proxy.Relayed)
-	ctx := context.WithValue(v.req.Context(), uncachedRequestKey{}, &uncachedRequest{v, given})
-	v.c.forward.Serve(v.w, v.req.WithContext(ctx), v)
+	v.ticket.CountDelivery(proxy.Relayed)
+	v.c.forward.ServeFrom(&uncachedRequest{v, given}, v.w, v.req, v)
 	return stepDone
 }
 
@@ -46,14 +48,10 @@ func (v *viewerRequest) Failed() {
 	v.ticket.Failed()
 }
 
-// An uncachedTransport is the http.RoundTripper for uncached requests. It inspects each response: those to unsafe
-// methods invalidate objects, and others may show that a key has become cacheable.
-type uncachedTransport struct{ c *Cache }
-
-// RoundTrip implements http.RoundTripper.
-func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	c, ps := p.c, req.Context().Value(uncachedRequestKey{}).(*uncachedRequest)
-	v := ps.request
+// Fetch implements proxy.Fetcher. It inspects the response: one to an unsafe method invalidates objects, and others may
+// show that a key has become cacheable.
+func (ps *uncachedRequest) Fetch(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+	v, c := ps.request, ps.request.c
 	res, err := ps.response, error(nil)
 	if res == nil {
 		if v.isFromPeer() { // the origin judges the peer's viewer, if the request is for one
@@ -68,7 +66,9 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		}
 		v.attempts.Reserve(0)
 		v.attempts.DoubtLack(false)
-		if res, err = c.roundTrip(req, &v.attempts); err != nil {
+		charged := opts
+		charged.Attempts = &v.attempts
+		if res, err = c.roundTrip(req, charged); err != nil {
 			if v.isFromPeer() {
 				err = &proxy.Refusal{Reason: proxy.PeerChain, Err: err}
 			}
@@ -88,12 +88,14 @@ func (p uncachedTransport) RoundTrip(req *http.Request) (*http.Response, error) 
 		v.attempts.Report(res.Header)
 	}
 	if res.StatusCode == http.StatusPartialContent && req.Method == http.MethodGet && req.Header["Range"] == nil {
-		originbody.File{NewRequest: func() *http.Request { return req }, Send: c.sendForSlice}.Complete(res)
+		newRequest := func() (*http.Request, proxy.FetchOptions) { return req, opts }
+		originbody.File{NewRequest: newRequest, Send: c.roundTrip}.Complete(res)
 	}
 	if c.sharing.IsForOneViewer(v.key, v.req.URL.Path) { // for other edges and caches
 		cachecontrol.MarkPrivate(res.Header)
 	}
 	v.trackUnstoredPlaylist(res)
+	v.reviewClock(res)
 	v.status.fwdStatus = res.StatusCode
 	res.Header["Cache-Status"] = v.status.append(res.Header["Cache-Status"], c.id)
 	switch {

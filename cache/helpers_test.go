@@ -6,7 +6,9 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"net/http/httptrace"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -15,7 +17,10 @@ import (
 	"weir/cache/internal/store"
 	"weir/cache/keys"
 	"weir/proxy"
+	"weir/proxy/format/cachecontrol"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 )
 
 // A testCache is a running Cache between a test origin and an HTTP client. They use sockets, or pipes in a synctest
@@ -59,10 +64,28 @@ type testOrigin struct {
 	*httptest.Server
 	transport *http.Transport
 	mu        sync.Mutex
-	seen      []*http.Request
+	seen      []*http.Request // without checks
+	checked   []*http.Request
 }
 
-// requests returns the requests received for path, or all requests if path is "".
+// checkHeader tells a testOrigin that a request is a check, so that it counts it apart from the fills.
+const checkHeader = "Test-Check"
+
+// isCheck reports whether an upstream request comes from an originCheck.
+func isCheck(req *http.Request, o proxy.FetchOptions) bool {
+	d, span := o.Demand, req.Header.Get("Range")
+	isFill := httptrace.ContextClientTrace(req.Context()) != nil
+	return d.IsBackground() && !d.IsPrefetch && !isFill && (span == "" || span == "bytes=0-0")
+}
+
+// checks returns the checks received.
+func (o *testOrigin) checks() []*http.Request {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return slices.Clone(o.checked)
+}
+
+// requests returns the requests other than checks that were received for path, or all of them if path is "".
 func (o *testOrigin) requests(path string) (reqs []*http.Request) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -91,7 +114,10 @@ func startCacheWith(
 	}
 	o.Server, o.transport = startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		o.mu.Lock()
-		if !p.isProbe(r) {
+		if r.Header[checkHeader] != nil {
+			delete(r.Header, checkHeader)
+			o.checked = append(o.checked, r.Clone(context.Background()))
+		} else if !p.isProbe(r) {
 			o.seen = append(o.seen, r.Clone(context.Background()))
 		}
 		o.mu.Unlock()
@@ -115,10 +141,19 @@ func (r *testCache) withoutViewer() *testCache {
 	return r
 }
 
+// public lets viewers have what the origin gives to the edge, so that its only requests are anonymous fills.
+func (r *testCache) public() *testCache {
+	o := *r.options()
+	r.setRules("/#public")
+	o.rules = r.options().rules
+	r.reloaded.Store(&o)
+	return r
+}
+
 func testOptions() Options {
 	return Options{Memory: 64 << 20, Slice: 1 << 20, Policy: "popularity", Media: mediaAware, Prefetch: 1,
-		Frozen: "serve", Ignore: strings.Join(keys.DefaultIgnore, ","),
-		Timeout: 10 * proxytest.Timeout, Lag: 10 * proxytest.Timeout}
+		StalledPlaylist: "serve", Ignore: strings.Join(keys.DefaultIgnore, ","),
+		Timeout: 10 * proxytest.Timeout, WriteTimeout: 10 * proxytest.Timeout}
 }
 
 func (r *testCache) start(change ...func(*Options)) {
@@ -129,13 +164,22 @@ func (r *testCache) start(change ...func(*Options)) {
 		f(&opt)
 	}
 	env := proxytest.Env(t)
-	env.Upstream = r.wrap(&proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+	env.Upstream = r.wrap(&proxytest.Upstream{FetchFunc: func(
+		req *http.Request, o proxy.FetchOptions,
+	) (*http.Response, error) {
 		out := req.Clone(req.Context())
 		out.URL.Scheme, out.URL.Host = "http", r.origin.Listener.Addr().String()
 		out.RequestURI = ""
-		return r.origin.transport.RoundTrip(out)
+		if isCheck(req, o) {
+			out.Header.Set(checkHeader, "1")
+		}
+		res, err := r.origin.transport.RoundTrip(out)
+		if err == nil {
+			cachecontrol.RestoreForTier(res.Header) // as the balancer does
+		}
+		return res, err
 	}})
-	c, err := New(opt, env)
+	c, err := New(opt, builtinEnv(env))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -247,4 +291,10 @@ func (r *testCache) expectOriginRequests(path string, want int) {
 	if got < want || got > want && !playerOf(r.t).revalidates() {
 		r.t.Errorf("%d origin requests for %q, want %d", got, path, want)
 	}
+}
+
+// builtinEnv completes env. Like the balancer, a fake upstream may be the origins too.
+func builtinEnv(env proxy.Env) builtin.Env {
+	origins, _ := env.Upstream.(proxy.Origins)
+	return builtin.Env{Env: env, Origins: cmp.Or[proxy.Origins](origins, proxy.NoOrigins{}), Uplink: uplink.New()}
 }

@@ -63,7 +63,8 @@ const maxFastWait = 1500 * time.Millisecond
 // which is stored whole before the fill finishes; viewers read other files while they arrive.
 func (c *Cache) fillToAwait(q *lookupRequest, f *lookupResult, now time.Time) *cacheFill {
 	p := q.fast
-	isPlain := p.CanDefer && !p.Head && p.Viewer.Authorization == "" && q.directives == noDirectives
+	canWait := p.CanDefer && !p.MayBeStream
+	isPlain := canWait && !p.Head && p.Viewer.Authorization == "" && q.directives == noDirectives
 	if f.object != nil || !isPlain || q.options.isBypassed || !c.isManifest(media.ClassOfPath(q.path)) {
 		return nil
 	}
@@ -93,15 +94,21 @@ func (h *fastPathResponse) join(q *lookupRequest, f *cacheFill) bool {
 		return false
 	}
 	f.demand.Promote()
-	h.joined = fastPathJoin{fill: f, lookup: *q, request: *q.fast}
-	h.joined.lookup.fast = &h.joined.request
-	h.Wait = h.await
+	h.waitWith(h.await, q)
+	h.joined.fill = f
 	return true
 }
 
-// A fastPathJoin is a request on the fast path that waits for a fill.
+// waitWith sets the Wait callback, and keeps a copy of the request for it.
+func (h *fastPathResponse) waitWith(wait func(context.Context), q *lookupRequest) {
+	h.joined = fastPathJoin{lookup: *q, request: *q.fast}
+	h.joined.lookup.fast = &h.joined.request
+	h.Wait = wait
+}
+
+// A fastPathJoin is a request on the fast path that waits for a fill or for the disk.
 type fastPathJoin struct {
-	fill    *cacheFill
+	fill    *cacheFill // nil for the disk
 	lookup  lookupRequest
 	request proxy.FastRequest
 }
@@ -109,6 +116,7 @@ type fastPathJoin struct {
 // wait is the Wait callback of the proxy.FastResponse.
 func (h *fastPathResponse) wait(ctx context.Context) {
 	f, q := h.joined.fill, &h.joined.lookup
+	since := time.Now()
 	outcome.TraceOf(ctx).Join(f.trace)
 	select {
 	case <-f.done:
@@ -119,7 +127,7 @@ func (h *fastPathResponse) wait(ctx context.Context) {
 	case <-ctx.Done():
 		return
 	}
-	deferred := &fillOfKey{q.key, f}
+	deferred := &fillOfKey{q.key, f, since}
 	h.Deferred = func(ctx context.Context) context.Context {
 		return context.WithValue(ctx, deferredFillKey{}, deferred)
 	}
@@ -136,7 +144,7 @@ func (h *fastPathResponse) serveFilled(q *lookupRequest, fill *cacheFill) bool {
 	f := lookupResult{object: o, meta: o.meta.Load(), usability: rules.Usable}
 	h.status = cacheStatus{fwd: uriMiss, collapsed: true}
 	h.status.setFillResult(&fill.result, f.meta)
-	if hasPathHeader(f.meta.Header) || !c.isHit(q, &f, now) || !c.fitsFastPath(q, &f) || !h.prepare(q, &f, now) {
+	if hasPathHeader(f.meta.Header) || c.isWithheldFrom(q, f.meta) || !h.prepareHit(q, &f, now) {
 		return false
 	}
 	h.count(q, now)
@@ -151,14 +159,15 @@ func hasPathHeader(h http.Header) bool {
 type deferredFillKey struct{}
 
 type fillOfKey struct {
-	key  keys.Key
-	fill *cacheFill
+	key   keys.Key
+	fill  *cacheFill
+	since time.Time
 }
 
-// deferredFill returns the fill that the request for k has joined on the fast path, or nil.
-func deferredFill(ctx context.Context, k keys.Key) *cacheFill {
+// deferredFill returns the fill that the request for k has joined on the fast path, or nil, and when it has.
+func deferredFill(ctx context.Context, k keys.Key) (*cacheFill, time.Time) {
 	if joined, ok := ctx.Value(deferredFillKey{}).(*fillOfKey); ok && joined.key == k {
-		return joined.fill
+		return joined.fill, joined.since
 	}
-	return nil
+	return nil, time.Time{}
 }

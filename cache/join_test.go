@@ -113,7 +113,7 @@ func TestJoinedFills(t *testing.T) {
 				r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 					proxy.Sleep(req.Context(), 300*time.Millisecond+s.delay)
 					s.origin(w, req)
-				})
+				}).public()
 				var viewers sync.WaitGroup
 				viewers.Go(func() { r.reload(target, s.leader, false) })
 				for n := range summaries[i] {

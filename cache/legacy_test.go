@@ -24,7 +24,7 @@ func testLegacyFiles(t *testing.T, loaded int) {
 	f := func(name, there string, ask func(t bubble, r *testCache)) {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t bubble) {
-				r := startCache(t, serve, disk)
+				r := startCache(t, serve, disk).public()
 				<-r.store.tiers.Disk.Scanned()
 				if loaded == 0 && !(r.isOnDisk(there) && r.isOnDisk("/a+b.mp4")) {
 					t.Error("not all objects were loaded")

@@ -22,6 +22,7 @@ const rangeSize = 1000
 type singleFileOrigin struct {
 	manifest            func(segments, run int) string
 	segments, run, sent atomic.Int64
+	checks              atomic.Int64
 }
 
 func (o *singleFileOrigin) body() (s string) {
@@ -38,7 +39,11 @@ func (o *singleFileOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		http.ServeContent(w, req, "", time.Time{}, strings.NewReader(text))
 		return
 	}
-	http.ServeContent(w, req, "a.mp4", time.Time{}, meteredReader{strings.NewReader(o.body()), &o.sent})
+	sent := &o.sent
+	if req.Header.Get("Range") == "bytes=0-0" {
+		sent = &o.checks
+	}
+	http.ServeContent(w, req, "a.mp4", time.Time{}, meteredReader{strings.NewReader(o.body()), sent})
 }
 
 type meteredReader struct {
@@ -110,6 +115,9 @@ func (o *singleFileOrigin) follow(t bubble, edges ...*testCache) {
 		}
 		if sent := o.sent.Swap(0); sent != 5*rangeSize {
 			t.Errorf("the origin sent %d bytes of a file of %d", sent, 5*rangeSize)
+		}
+		if checks := o.checks.Swap(0); checks > 2 {
+			t.Errorf("%d checks of one viewer", checks)
 		}
 		o.run.Add(1)
 		time.Sleep(4 * time.Second)

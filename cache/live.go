@@ -59,6 +59,10 @@ func (c *Cache) onPlaylist(o *object, info *media.PlaylistSummary, was *object) 
 func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, was *object) []keys.RequestTarget {
 	now, name, host := time.Now(), m.streamName(), m.key().Host()
 	ch := c.live.Streams.Update(name, info, now)
+	if c.optionsOf(keys.PathOf(m.Path)).credentials == nil {
+		c.learnRenditions(m.key(), info)
+	}
+	c.learnClocks(info, host)
 	c.sharing.NoteURIs(m.key(), keys.PathOf(m.Path), info.Segments)
 	since := info.ValidSince(now)
 	if info.Class == media.StaticMPD && was == nil { // the MPD was not cached, so skip the scan of the whole table
@@ -98,6 +102,23 @@ func (c *Cache) trackPlaylist(m *objectMetadata, info *media.PlaylistSummary, wa
 	}
 	newest := ch.Next[max(0, len(ch.Next)-c.options().Prefetch):]
 	return append(newest, c.prefetch.OnManifest(host, info)...)
+}
+
+// expireOvertakenMPD expires a live MPD that does not list the segment m yet, which the origin has just served. ffmpeg
+// would otherwise record that segment again and again, until the MPD has it.
+func (c *Cache) expireOvertakenMPD(m *objectMetadata) {
+	if m.Class != media.Segment || !m.isSuccess() {
+		return
+	}
+	mpd := c.live.ManifestOf(m.streamName())
+	if mpd == nil || !mpd.HasTimeline() || !mpd.IsNextInMPD(m.Path) {
+		return
+	}
+	for _, o := range c.store.table.findByPath(c.idOf(keys.RequestTarget{Path: mpd.Path}, m.key().Host())) {
+		if o.meta.Load().Class == media.LiveMPD {
+			o.expire()
+		}
+	}
 }
 
 // setLatest records a version of a live playlist unless a newer one is cached. Responses can arrive out of order.
@@ -210,7 +231,9 @@ func (c *Cache) onAccess(o *object, m *objectMetadata, now time.Time) {
 	c.prefetchAfter(o, m)
 }
 
-// isRejectedAsFrozen reports whether -cache.frozen requires a 404 because the live playlist has stopped advancing.
+// isRejectedAsFrozen reports whether -cache.stalled-playlist requires a 404 because the live playlist has stopped
+// advancing.
 func (c *Cache) isRejectedAsFrozen(m *objectMetadata, now time.Time) bool {
-	return c.options().Frozen == "404" && m.Class == media.LivePlaylist && c.live.Streams.IsFrozen(m.streamName(), now)
+	isRejecting := c.options().StalledPlaylist == "404"
+	return isRejecting && m.Class == media.LivePlaylist && c.live.Streams.IsFrozen(m.streamName(), now)
 }

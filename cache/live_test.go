@@ -67,7 +67,7 @@ func (l *liveOrigin) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func TestLivePlaylist(t *testing.T) {
 	forEachPlayer(t, func(t bubble) {
 		l := newLiveOrigin(10)
-		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 })
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Prefetch = 0 }).public()
 		for range 5 {
 			r.expect(r.get("/live/index.m3u8?token=abc"), 200, "*", "")
 			r.expect(r.get("/live/seg12.ts?token=xyz"), 200, "segment 12 of epoch one", "")
@@ -224,17 +224,23 @@ func TestEndedStreamResumes(t *testing.T) {
 	})
 }
 
-// An unlisted media file without caching headers may be replaced, so it is cached for only an hour, and a forced reload
-// refetches it.
+// Unlisted media without caching headers may be a snapshot, unless it is named like a segment. A forced reload
+// refetches either.
 func TestUnlistedMedia(t *testing.T) {
 	forEachPlayer(t, func(t bubble) {
 		if t.player.revalidates() || t.player.startsWith("HEAD") {
 			return // the bodies count origin requests, of which these players cause more
 		}
-		r := startCache(t, countingOrigin(nil))
-		r.expect(r.get("/a.mp4"), 200, "1", "stored")
-		r.expect(r.get("/a.mp4"), 200, "1", "; hit; ttl=3600")
-		r.expect(r.get("/a.mp4", "Cache-Control", "no-cache"), 200, "2", "fwd=stale")
+		for name, ttl := range map[string]string{"/a.mp4": "1", "/cam1.mp4": "1", "/a1.ts": "3600", "/a.m4s": "3600"} {
+			r := startCache(t, countingOrigin(nil)).public()
+			r.expect(r.get(name), 200, "1", "stored")
+			got := r.get(name)
+			r.expect(got, 200, "1", "; hit")
+			if status := got.Header.Get("Cache-Status"); !strings.HasSuffix(status, "ttl="+ttl) {
+				t.Errorf("%s: got %q, want a lifetime of %s s", name, status, ttl)
+			}
+			r.expect(r.get(name, "Cache-Control", "no-cache"), 200, "2", "fwd=stale")
+		}
 	})
 }
 
@@ -263,7 +269,7 @@ func TestRestart(t *testing.T) {
 func TestFrozenStream(t *testing.T) {
 	forEachPlayer(t, func(t bubble) {
 		l := newLiveOrigin(0)
-		r := startCache(t, l.ServeHTTP, func(o *Options) { o.Frozen = "404" })
+		r := startCache(t, l.ServeHTTP, func(o *Options) { o.StalledPlaylist = "404" })
 		r.expect(r.get("/live/index.m3u8"), 200, "*", "")
 		proxytest.WaitFor(t, "the frozen playlist gets a 404", func() bool {
 			time.Sleep(playlistExpiry)

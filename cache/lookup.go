@@ -51,9 +51,12 @@ func (c *Cache) lookup(q *lookupRequest, now time.Time) (f lookupResult) {
 		f.object, f.meta = c.findInvariant(q, now)
 	} else {
 		viewerHeader = q.req.Header
-		f.object, f.meta, f.uncacheableUntil = c.find(q.key, q.req, q.directives, now)
+		f.object, f.meta, f.uncacheableUntil = c.find(q, now)
 	}
 	if f.object == nil || f.meta.isOutdatedByRule(q.options.ttl, now) || c.isForOtherQuery(q.key, f.meta) {
+		return f
+	}
+	if c.isWithheldFrom(q, f.meta) {
 		return f
 	}
 	f.denial = c.denialOf(q.key, f.meta)
@@ -82,17 +85,18 @@ func (c *Cache) isHit(q *lookupRequest, f *lookupResult, now time.Time) bool {
 	case (m.NeedsQuery || f.denial != sharing.NotDenied) && q.query != q.key.Query:
 		return false
 	}
-	return !c.isRejectedAsFrozen(m, now) && !c.lacksCookie(m) && !c.mayLackTokens(m, q.key, q.query)
+	return !c.isRejectedAsFrozen(m, now) && !c.lacksCookie(m)
 }
 
 // find returns the cached object for a request, and the time until which its key is marked uncacheable. For a live
 // playlist it may return a newer version that is cached under another key, such as that of a blocking reload. It does
 // so only if that version needs no revalidation, which a fill for this key could not provide.
-func (c *Cache) find(
-	k keys.Key, req *http.Request, d rules.RequestDirectives, now time.Time,
-) (*object, *objectMetadata, time.Time) {
-	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil && m.usability(now, d) != rules.MustValidate {
-		return o, m, time.Time{}
+func (c *Cache) find(q *lookupRequest, now time.Time) (*object, *objectMetadata, time.Time) {
+	k, req := q.key, q.req
+	if o, m := c.newerVersion(k, req.URL.Path, req.Header, now); o != nil && !c.isWithheldFrom(q, m) {
+		if m.usability(now, q.directives) != rules.MustValidate {
+			return o, m, time.Time{}
+		}
 	}
 	o, uncacheableUntil := c.store.findOrLoad(k.ID, req.Header)
 	if o == nil && c.store.hasLegacy.Load() {

@@ -7,11 +7,12 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/media"
-	"weir/cache/internal/popularity"
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/cache/internal/store"
+	"weir/cache/internal/store/popularity"
 	"weir/cache/keys"
 )
 
@@ -35,7 +36,8 @@ type objectMetadata struct {
 	Written            bool // Key, Path and Query have the client's spelling; false in old files (see legacy.go)
 
 	Epoch        string `json:",omitempty"` // of a playlist or MPD; see media.PlaylistSummary.Life
-	CORSBySite   bool   `json:",omitempty"` // the origin may allow some sites to send credentials; see cors.go
+	CORSBySite   bool   `json:",omitempty"` // the origin may allow only some sites, or their credentials; see cors.go
+	CORSSite     string `json:",omitempty"` // see cors.AllowedSite
 	ContentRange string `json:",omitempty"` // of a listed range; see listed_range.go
 	SetsCookie   bool   `json:",omitempty"` // of a manifest; see lacksCookie
 	HasKeys      bool   `json:",omitempty"` // of a playlist; see listsOpenFiles
@@ -43,6 +45,17 @@ type objectMetadata struct {
 	IgnoresQuery bool   `json:",omitempty"` // see testQuery
 
 	Accepted time.Time `json:",omitzero"` // when the origin last accepted the credentials; see verdict.go
+
+	// See permission.go.
+	Requester       sharing.Requester
+	HasLifetime     bool         `json:",omitempty"` // the origin's, whatever the media rules have made of it
+	IsPermitted     bool         `json:",omitempty"` // by the origin
+	IsOwnMedia      bool         `json:",omitempty"` // see proxy.OwnMediaHeader
+	IsRefusedToEdge bool         `json:",omitempty"` // the edge's anonymous request does not get this response
+	MayBeGranted    bool         `json:",omitempty"` // see sharing.Request.MayBeGranted
+	Owner           check.Viewer `json:"-"`          // the leader of the last fill; see sharing.ByOwner
+
+	Edition check.Edition `json:",omitempty"` // it is irrelevant once the edge has got the same response
 
 	Audience popularity.Traits `json:",omitzero"` // see traitsOf
 
@@ -53,13 +66,47 @@ type objectMetadata struct {
 	ThrottledUntil time.Time `json:",omitzero"` // see isThrottled
 }
 
+// viewerVariant begins the stored Variant of a copy that was fetched with a viewer's rights. Releases that make no
+// checks find no request that selects it, and so cannot share it after a rollback.
+const viewerVariant = "checked\n"
+
+// storedMetadata is objectMetadata without its methods.
+type storedMetadata objectMetadata
+
 // MarshalJSON leaves out the unkeyed parameters, which may hold a viewer's token.
 func (m objectMetadata) MarshalJSON() ([]byte, error) {
-	type fields objectMetadata // without this method
 	if m.Written {
 		_, m.Query, _ = strings.Cut(m.Key, "?")
 	}
-	return json.Marshal(fields(m))
+	if m.Requester > sharing.ByEdge && m.isJudged() {
+		m.Vary, m.Variant = append(slices.Clip(m.Vary), sharing.CheckedHeader), viewerVariant+m.Variant
+	}
+	return json.Marshal(storedMetadata(m))
+}
+
+// UnmarshalJSON also reads the files of releases that record no Requester.
+func (m *objectMetadata) UnmarshalJSON(data []byte) error {
+	if err := json.Unmarshal(data, (*storedMetadata)(m)); err != nil {
+		return err
+	}
+	variant, isMarked := strings.CutPrefix(m.Variant, viewerVariant)
+	if isMarked {
+		m.Vary = slices.DeleteFunc(m.Vary, func(name string) bool { return name == sharing.CheckedHeader })
+		m.Variant = variant
+	}
+	if m.Requester != 0 {
+		return nil
+	}
+	m.HasLifetime = hasLifetime(m.Header, m.Answered)
+	switch {
+	case isMarked: // such a release has rewritten it
+		m.Requester = sharing.ByOwner
+	case sharing.MayHaveCredential(m.Query), len(m.Vary) > 0, m.Verdict.Shared:
+		m.Requester = sharing.ByKey
+	default:
+		m.Requester = sharing.ByEdge
+	}
+	return nil
 }
 
 // age returns the current_age of the response (RFC 9111 §4.2.3).
@@ -108,5 +155,3 @@ const warmUserAgent = "weir warm"
 
 // Traits provides the store with what the fill knew about the object's audience.
 func (m *objectMetadata) Traits() popularity.Traits { return m.Audience }
-
-var _ popularity.TraitsProvider = (*objectMetadata)(nil)

@@ -2,6 +2,7 @@ package cache
 
 import (
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"weir/cache/internal/rules"
+	"weir/cache/internal/sharing"
 	"weir/cache/internal/store"
 )
 
@@ -59,10 +61,13 @@ func TestMetaRoundTrip(t *testing.T) {
 			t.Errorf("of %+v the file has %+v, %v", m, got, err)
 		}
 	}
-	f(objectMetadata{})
+	f(objectMetadata{Requester: sharing.ByEdge})
 	var full objectMetadata
 	fillValue(reflect.ValueOf(&full).Elem())
 	full.Key += "?" + full.Query // only the part of the query that is in the key is stored
+	full.Owner = 0               // nor is the viewer
+	f(full)
+	full.Status = http.StatusOK // it is marked as a viewer's copy
 	f(full)
 }
 

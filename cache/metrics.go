@@ -8,7 +8,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"weir/proxy"
-	"weir/proxy/monitor/stream"
 )
 
 // metrics holds the counters of the whole cache.
@@ -17,6 +16,8 @@ type metrics struct {
 	stored, validated, prefetched, purged, restarts                counter
 	fromRAM, fromDisk, filled                                      counter
 	errorHits, errorBytes                                          counter // see Status
+
+	checks [checkAnswers]counter
 }
 
 // A counter is an atomic count that both Prometheus and the status API read.
@@ -40,7 +41,7 @@ func (m *metrics) countResponse(t proxy.Ticket, s *cacheStatus, code int) {
 			m.errorHits.inc()
 		}
 	}
-	proxy.CountDelivery(t, delivery)
+	t.CountDelivery(delivery)
 }
 
 // countSent counts body bytes for a viewer, and the bytes that were fetched for them. An error counts as fetched.
@@ -50,9 +51,7 @@ func (m *metrics) countSent(t proxy.Ticket, sent, filled int64, isError bool) {
 		filled = sent
 	}
 	t.Sent(int(sent))
-	if meter, ok := t.(stream.CacheMeter); ok {
-		meter.CountCached(sent, filled)
-	}
+	t.CountCached(sent, filled)
 }
 
 func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
@@ -79,6 +78,15 @@ func (m *metrics) registerWith(reg prometheus.Registerer, c *Cache) {
 	count("ram_bytes", m.fromRAM.Load, "Bytes sent to viewers from RAM, including those of running fills.")
 	count("disk_bytes", m.fromDisk.Load, "Bytes sent to viewers from disk.")
 	count("filled_bytes", m.filled.Load, "Body bytes fetched from origins into the cache.")
+	names := [...]string{noAnswer: "none", sameContent: "same", otherContent: "other", refusal: "refused"}
+	for answer, name := range names {
+		reg.MustRegister(prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Name: "weir_cache_checks_total", ConstLabels: prometheus.Labels{"answer": name},
+			Help: "Checks of viewers and of the edge itself at origins, by answer: the same content as the cached one, " +
+				"other content, refused, or none.",
+		}, func() float64 { return float64(m.checks[answer].Load()) }))
+	}
+	gauge("verdicts", func() int64 { return int64(c.judge.Len()) }, "Verdicts of origins on viewers that are in memory.")
 	gauge("ram_used_bytes", c.store.tiers.RAM.Used, "Bytes of -cache.memory in use.")
 	gauge("frozen_streams", func() int64 { return int64(len(c.live.FrozenPlaylists(time.Now()))) },
 		"Live playlists in use that have not advanced for three target durations.")

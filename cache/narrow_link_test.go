@@ -21,11 +21,11 @@ const linkDelay = 40 * time.Millisecond
 // startNarrow starts a cache whose origin sends about a megabyte per second.
 func startNarrow(t bubble, serve http.HandlerFunc) (r *testCache) {
 	link := func(u proxy.Upstream) proxy.Upstream {
-		return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
+		return &proxytest.Upstream{FetchFunc: func(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
 			time.Sleep(linkDelay)
-			res, err := u.RoundTrip(req)
+			res, err := u.Fetch(req, o)
 			if err == nil {
-				r.uplink.Pace(req, res)
+				r.uplink.Pace(req, res, o.Demand)
 			}
 			return res, err
 		}}
@@ -103,7 +103,7 @@ func TestRequestedBytesComeFirst(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
 		body := randomBytes(4 << 20)
-		r := startNarrow(t, serveFile(body, `"a"`))
+		r := startNarrow(t, serveFile(body, `"a"`)).public()
 		f := func(span string, from int) {
 			t.Helper()
 			began := time.Now()

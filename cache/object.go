@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"net/netip"
 	"sync/atomic"
+	"weak"
 
 	"weir/cache/internal/media"
 	"weir/cache/internal/rules"
@@ -24,13 +25,15 @@ type object struct {
 	mayBeLoading atomic.Bool
 	// mayBeUnparsed is set for an object from disk until isUnparsedManifest has found it to be none.
 	mayBeUnparsed atomic.Bool
-	wasRefused    atomic.Bool // see noteRefusal
+	wasRefused    atomic.Bool                                // see noteRefusal
+	scope         atomic.Uint64                              // a check.Scope; see scopeOf
+	text          atomic.Pointer[weak.Pointer[manifestText]] // see textOf
 	// fillTrace is that of the fill that has created the object, while that reads the body.
 	fillTrace atomic.Pointer[outcome.Trace]
 
-	pendingSlices pendingRequests
-	responses     atomic.Int32 // that have begun, if the object is sliced
-	version       versionSearch
+	pending   pendingSlices
+	responses atomic.Int32 // that have begun, if the object is sliced
+	version   versionSearch
 
 	// These are kept for an object that depends on a credential; see noteAccepted.
 	firstClient       atomic.Pointer[netip.Addr]
@@ -78,7 +81,8 @@ func (o *object) Durable() bool {
 	isLive := m.Class == media.LivePlaylist || m.Class == media.LiveMPD
 	isFile := m.Status == http.StatusOK && sharing.DenialOf(m.Class, m.Status, m.Header) == sharing.NotDenied
 	dependsOnQuery := m.SharedID != "" || m.NeedsQuery || m.checkedQuery() != m.keyedQuery()
-	return isFile && !m.hasCredentials() && !dependsOnQuery && !isLive && o.Lasting()
+	isOwnLink := m.Requester == sharing.ByOwner && sharing.MayHaveCredential(m.keyedQuery())
+	return isFile && !m.hasCredentials() && !dependsOnQuery && !isOwnLink && !isLive && o.Lasting()
 }
 
 // Lasting implements store.MetadataProvider.
@@ -98,7 +102,7 @@ func (o *object) update(change func(m *objectMetadata)) *objectMetadata {
 		change(&m)
 		if o.meta.CompareAndSwap(old, &m) {
 			if o.store.tiers.Disk != nil {
-				o.store.tiers.Disk.Update(&m)
+				o.store.tiers.Disk.Refresh(o.Record)
 			}
 			return &m
 		}

@@ -32,7 +32,7 @@ func TestStubsAreServed(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	populateDisk(t, dir, 50)
-	r := startCacheWithStubs(t, dir, http.NotFound)
+	r := startCacheWithStubs(t, dir, http.NotFound).public()
 	loaded, stubs := r.store.tiers.Disk.NumLoaded(), r.store.tiers.Disk.NumStubs()
 	if loaded > 2 || loaded+stubs != 50 {
 		t.Errorf("%d loaded objects and %d stubs, want at most 2 loaded and 50 in total", loaded, stubs)
@@ -41,7 +41,7 @@ func TestStubsAreServed(t *testing.T) {
 		t.Errorf("%d objects, want 50", n)
 	}
 	proxytest.WaitFor(t, "the listing is complete", func() bool { // on a busy machine, the listing may time out
-		objects, more := r.listObjects("/site/", 100)
+		objects, more := r.ListObjects("/site/", 100)
 		if !more && (len(objects) != 50 || objects[49].Disk != 4) {
 			t.Fatalf("the listing has %d objects, the last one %+v", len(objects), objects[len(objects)-1])
 		}
@@ -164,6 +164,25 @@ func TestBansSurviveRestart(t *testing.T) {
 	r.expect(r.get(pathOfStored(0)), 200, "new!", "fwd=uri-miss")
 	r.expect(r.get(pathOfStored(1)), 200, "new!", "fwd=uri-miss")
 	r.expect(r.get(pathOfStored(2)), 200, "body", "; hit")
+}
+
+func TestPurgeThatCannotBeStoredFails(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	populateDisk(t, dir, 1)
+	r := startCacheWithStubs(t, dir, serveText("new!", "Cache-Control", "max-age=600"))
+	f := func(wantsError bool) {
+		t.Helper()
+		if _, err := r.Purge(t.Context(), []purge.Order{{Prefix: "/"}}); (err != nil) != wantsError {
+			t.Errorf("got %v, want an error: %t", err, wantsError)
+		}
+	}
+	obstacle := filepath.Join(dir, "purges")
+	proxytest.Must(t, os.MkdirAll(filepath.Join(obstacle, "entry"), 0o700))
+	f(true)
+	r.expect(r.get(pathOfStored(0)), 200, "new!", "")
+	proxytest.Must(t, os.RemoveAll(obstacle))
+	f(false)
 }
 
 // A request that arrives while another one loads the stub must not take the object for one without a body.

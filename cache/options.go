@@ -43,15 +43,15 @@ type Options struct {
 	Cookies bool
 	// Prefetch is how many segments are fetched ahead of a stream's viewers. Zero disables prefetching.
 	Prefetch int // default 1
-	// Frozen is the response for a live playlist that has not advanced for three target durations: "serve", or "404" to
-	// make players fail over.
-	Frozen string // default serve
+	// StalledPlaylist is the response for a live playlist that has not advanced for three target durations: "serve", or
+	// "404" to make players fail over.
+	StalledPlaylist string // default serve
 	// Timeout is how long to wait for an origin's response header, and between body reads. Blocking playlist reloads
 	// can take three target durations.
 	Timeout time.Duration // default 30s
-	// Lag is the write timeout for each MiB sent to a viewer. It does not apply to fast-path hits (proxy.FastResponse),
-	// which the listener closes after 30 s without progress.
-	Lag time.Duration // default 30s
+	// WriteTimeout is the write timeout for each MiB sent to a viewer. It does not apply to fast-path hits
+	// (proxy.FastResponse), which the listener closes after 30 s without progress.
+	WriteTimeout time.Duration // default 30s
 
 	rules     *httprule.Set // may be nil
 	maxLoaded int           // overrides loadedLimit in tests
@@ -61,14 +61,8 @@ type Options struct {
 
 const defaultWriteTimeout = 30 * time.Second
 
-// Flags defines the cache's flags. It is the mode's proxy.ModeRegistrar function.
-func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
-	build := BuiltinFlags(fs)
-	return func(env proxy.Env) (proxy.Mode, error) { return build(builtin.Unwrap(env)) }
-}
-
-// BuiltinFlags is Flags for an edge that passes all dependencies explicitly.
-func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
+// Flags defines the cache's flags.
+func Flags(fs *flag.FlagSet) builtin.Builder {
 	o := &Options{Memory: 512 << 20, Slice: 1 << 20}
 	fs.Var(&o.Memory, "cache.memory",
 		"`size` of the RAM cache, reduced if it does not fit the machine or container. 0 disables caching")
@@ -83,26 +77,28 @@ func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
 		"hls-aware gives media default lifetimes and caches live playlists for half a target duration, even with "+
 		"no-cache; origin follows only the response headers")
 	fs.StringVar(&o.Ignore, "cache.ignore-query", strings.Join(keys.DefaultIgnore, ","),
-		"comma-separated query `parameters` to remove from the cache key and from origin requests, unless the "+
-			"origin refuses a request without them; utm_* matches a prefix, and +name adds to the default")
+		"comma-separated query `parameters` to remove from the cache key and from shared fills, unless the "+
+			"origin needs them; checks have them all; utm_* matches a prefix, and +name adds to the default")
 	fs.BoolVar(&o.Cookies, "cache.cookies", false,
 		"keep Set-Cookie in playlist and segment responses. They are then cached only if marked public")
 	fs.IntVar(&o.Prefetch, "cache.prefetch", 1,
 		"number of `segments` to fetch ahead of a stream's viewers, up to 8. 0 disables prefetching")
-	fs.StringVar(&o.Frozen, "cache.frozen", "serve", "response, `serve|404`, for a live playlist that has not "+
-		"advanced for three target durations. 404 lets players fail over to another source")
+	fs.StringVar(&o.StalledPlaylist, "cache.stalled-playlist", "serve",
+		"response, `serve|404`, for a live playlist that has not "+
+			"advanced for three target durations. 404 lets players fail over to another source")
 	fs.DurationVar(&o.Timeout, "cache.timeout", 30*time.Second, "timeout for an origin's response header and "+
 		"between reads of its body. For LL-HLS, it must exceed three target durations. Unless this flag is set, "+
 		"a header gets 60s if no other origin and no stale copy could answer")
-	fs.DurationVar(&o.Lag, "cache.lag", defaultWriteTimeout, "write timeout: a viewer that takes longer to receive "+
-		"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
+	fs.DurationVar(&o.WriteTimeout, "cache.write-timeout", defaultWriteTimeout,
+		"write timeout: a viewer that takes longer to receive "+
+			"1 MiB is disconnected. Small objects served from RAM always use 30s without progress")
 	return func(env builtin.Env) (proxy.Mode, error) {
 		if env.Dry {
 			return nil, o.Validate()
 		}
 		o.rules = httprule.Of(fs)
 		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "cache.timeout")
-		return newCache(*o, env)
+		return New(*o, env)
 	}
 }
 
@@ -124,10 +120,11 @@ func (o *Options) Validate() error {
 	bad(!slices.Contains([]string{"popularity", "2q", "lru"}, o.Policy),
 		"-cache.policy %s: must be popularity, 2q or lru", o.Policy)
 	bad(o.Media != mediaAware && o.Media != mediaOrigin, "-cache.media %s: must be hls-aware or origin", o.Media)
-	bad(o.Frozen != "serve" && o.Frozen != "404", "-cache.stalled-playlist %s: must be serve or 404", o.Frozen)
+	bad(o.StalledPlaylist != "serve" && o.StalledPlaylist != "404",
+		"-cache.stalled-playlist %s: must be serve or 404", o.StalledPlaylist)
 	bad(o.Prefetch < 0 || o.Prefetch > 8, "-cache.prefetch %d: must be 0 to 8", o.Prefetch)
 	bad(o.Timeout < 100*time.Millisecond, "-cache.timeout %v: must be 100ms or more", o.Timeout)
-	bad(o.Lag < 100*time.Millisecond, "-cache.write-timeout %v: must be 100ms or more", o.Lag)
+	bad(o.WriteTimeout < 100*time.Millisecond, "-cache.write-timeout %v: must be 100ms or more", o.WriteTimeout)
 	return errors.Join(errs...)
 }
 
@@ -137,6 +134,14 @@ func (o *Options) slice() int64 { return int64(o.Slice) }
 // ignored returns the query parameters to remove.
 func (o *Options) ignored() proxy.QueryFilter {
 	return proxy.ParseQueryFilter(o.Ignore, strings.Join(keys.DefaultIgnore, ","))
+}
+
+// namedIgnored returns those that are not there by default.
+func (o *Options) namedIgnored() proxy.QueryFilter {
+	if o.Ignore == strings.Join(keys.DefaultIgnore, ",") {
+		return nil
+	}
+	return proxy.ParseQueryFilter(o.Ignore, "")
 }
 
 // minMemory is the smallest RAM tier in bytes.
@@ -167,12 +172,12 @@ func (c *Cache) options() *Options {
 	return &c.opt
 }
 
-// Change applies -rule, -cache.media, -cache.frozen, -cache.prefetch and -cache.cookies from a validated flag set.
-// Cached objects keep their lifetimes, unless a rule shortens them.
+// Change applies -rule, -cache.media, -cache.stalled-playlist, -cache.prefetch and -cache.cookies from a validated flag
+// set. Cached objects keep their lifetimes, unless a rule shortens them.
 func (c *Cache) Change(fs *flag.FlagSet) {
 	value := func(name string) any { return fs.Lookup(name).Value.(flag.Getter).Get() }
 	o := c.opt
-	o.Media, o.Frozen = value("cache.media").(string), value("cache.frozen").(string)
+	o.Media, o.StalledPlaylist = value("cache.media").(string), value("cache.stalled-playlist").(string)
 	o.Prefetch, o.Cookies = value("cache.prefetch").(int), value("cache.cookies").(bool)
 	defer c.offload.Reset()
 	defer c.store.table.removeExpired(time.Now().Add(uncacheableTTL)) // a new rule may make those keys cacheable

@@ -42,6 +42,8 @@ func (f *cacheFill) needsOwnRange() bool {
 	return f.hasOwnLink && (f.request.IsDocument || !f.c.isShortRange(f.request.viewerRange))
 }
 
+func isWholeFile(h http.Header) bool { return rules.SingleValue(h, "Range") == "bytes=0-" }
+
 // isShortRange reports whether a request is for one range that is no longer than a slice.
 func (c *Cache) isShortRange(h http.Header) bool {
 	specs, ok := rules.ParseRange(rules.SingleValue(h, "Range"))
@@ -61,6 +63,8 @@ func (f *cacheFill) isRangeOfOwnLink() bool {
 		return a.IsPersonalFill()
 	case f.slice == nil, f.cached != nil && f.cached.hasSeveralClients.Load():
 		return false
+	case a.IsMadeOwn && f.cached == nil && (a.Requester() == sharing.ByOwner || isWholeFile(a.viewerRange)):
+		return true
 	case !a.Client.IsValid(), !a.HasKeyedCredential(), f.c.optionsOf(a.Path).ttl > 0:
 		return false
 	}
@@ -91,7 +95,8 @@ func (t *fillResponse) handleOwnRange() {
 
 // wouldSliceOwnLink reports whether the response b needs slices of an object that only this viewer may have.
 func (v *viewerRequest) wouldSliceOwnLink(b *responseBodyPlan, m *objectMetadata) bool {
-	isOwn := m.Sliced && m.dependsOnCredential() && !b.o.hasSeveralClients.Load()
+	isLink := m.dependsOnCredential() && !b.o.hasSeveralClients.Load()
+	isOwn := m.Sliced && (isLink || m.Requester == sharing.ByOwner)
 	if !isOwn || v.status.stored || !sharing.ClientOf(v.req).IsValid() {
 		return false
 	}

@@ -24,7 +24,9 @@ func TestRangeOfAPersonalLinkIsNotSliced(t *testing.T) {
 						w.WriteHeader(http.StatusForbidden)
 						return
 					}
-					sent <- req.Header.Get("Range")
+					if span := req.Header.Get("Range"); span != "bytes=0-0" {
+						sent <- span
+					}
 					serveFile(body, `"a"`)(w, req)
 				})
 				f := func(header, want string) {
@@ -116,8 +118,8 @@ func TestLinkOfSeveralViewersIsSliced(t *testing.T) {
 func TestSlicedFileAcceptsRanges(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		likeNginx := func(u proxy.Upstream) proxy.Upstream {
-			return &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
-				res, err := u.RoundTrip(req)
+			return &proxytest.Upstream{FetchFunc: func(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
+				res, err := u.Fetch(req, o)
 				if err == nil && res.StatusCode == http.StatusPartialContent {
 					res.Header.Del("Accept-Ranges")
 				}

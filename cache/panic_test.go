@@ -24,14 +24,14 @@ type faultyUpstream struct {
 	armed atomic.Bool
 }
 
-func (u *faultyUpstream) RoundTrip(req *http.Request) (*http.Response, error) {
+func (u *faultyUpstream) Fetch(req *http.Request, o proxy.FetchOptions) (*http.Response, error) {
 	if !u.armed.Load() {
-		return u.Upstream.RoundTrip(req)
+		return u.Upstream.Fetch(req, o)
 	}
 	if u.after < 0 {
 		return nil, panicAfterDelay()
 	}
-	res, err := u.Upstream.RoundTrip(req)
+	res, err := u.Upstream.Fetch(req, o)
 	if err == nil {
 		body := io.MultiReader(io.LimitReader(res.Body, u.after), panickingReader{})
 		res.Body = originbody.ReadCloser{Reader: body, Closer: res.Body}

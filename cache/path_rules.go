@@ -15,28 +15,33 @@ import (
 	"weir/proxy/traffic/manifest"
 )
 
-// This file applies the options ttl and unkeyed of -rule. The rules are looked up by path, so they are the same for
-// viewers, peers and prefetches.
+// This file applies the options ttl, public and unkeyed of -rule. The rules are looked up by path, so they are the same
+// for viewers, peers and prefetches.
 
 // pathOptions are the options of -rule that concern the cache.
 type pathOptions struct {
 	ttl         time.Duration // 0 if there is none
 	isBypassed  bool
+	isPublic    bool // the operator permits sharing; see permission.go
+	isBucket    bool // the origin sees nothing of a viewer
 	unkeyed     proxy.QueryFilter
 	credentials *httprule.Credentials // may be nil; see credential.go
 
 	setsCacheControl bool
+	setsCORS         bool
 }
 
 // optionsOf returns the options for a canonical path. It does not allocate for up to eight matching rules.
 func (c *Cache) optionsOf(path string) pathOptions {
 	chain := c.options().rules.AppendMatches(make(httprule.Chain, 0, 8), path)
 	ttl, isSet := chain.TTL()
-	isLocal := c.folders != nil && c.folders.IsLocal(path)
-	return pathOptions{
+	isLocal := c.env.Origins.IsLocal(path)
+	o := pathOptions{
 		ttl: ttl, isBypassed: isLocal || isSet && ttl == 0, unkeyed: chain.Unkeyed(), credentials: chain.Credentials(),
-		setsCacheControl: chain.SetsCacheControl(),
+		setsCacheControl: chain.SetsCacheControl(), setsCORS: chain.SetsCORS(), isBucket: c.env.Origins.IsBucket(path),
 	}
+	o.isPublic = o.credentials == nil && (ttl > 0 || chain.IsPublic())
+	return o
 }
 
 // keysWith returns the key configuration for a path whose unkeyed parameters are known, which saves a hit a
@@ -59,18 +64,56 @@ func (c *Cache) KeyOf(req *http.Request) keys.Key {
 	return k
 }
 
+// QuerySentFor returns the parameters of a request that the origin gets: with a fill, or with the viewer's check.
+func (c *Cache) QuerySentFor(req *http.Request) string {
+	k, o := c.KeyOf(req), c.optionsOf(req.URL.Path)
+	if o.isPublic || o.isBucket {
+		return k.Query
+	}
+	return k.Query + "&" + c.namedIgnored.Strip(sharing.ParametersBeyond(req.URL.RawQuery, k.Query))
+}
+
 // Explain says in sentences how the origin's checks affect a request, as far as rules and responses have shown.
 // isCached is false if each viewer's request is proxied.
 func (c *Cache) Explain(req *http.Request) (learned []string, isCached bool) {
 	switch effect := c.optionsOf(req.URL.Path).effectOn(req); {
 	case effect == proxiedForViewer:
 		return nil, false
-	case effect == sharedAfterCheck && c.checker.IsListed(c.KeyOf(req).ID):
+	case effect == sharedAfterCheck && c.judge.RenditionOf(c.KeyOf(req).ID) != 0:
 		return []string{"a manifest lists this file, so a verdict can cover its rendition"}, true
 	case effect == sharedAfterCheck:
 		return []string{"no known manifest lists this file, so it needs a verdict of its own"}, true
 	}
-	return c.sharing.Describe(&c.newFillRequest(req).Request), true
+	return append(c.sharing.Describe(&c.newFillRequest(req).Request), c.explainChecks(req)), true
+}
+
+// explainChecks says whether viewers get the file unasked.
+func (c *Cache) explainChecks(req *http.Request) string {
+	const checked = "the origin checks each viewer"
+	q := lookupRequest{key: c.KeyOf(req), query: req.URL.RawQuery, options: c.optionsOf(req.URL.Path)}
+	var m *objectMetadata
+	if o, _ := c.store.findOrLoad(q.key.ID, req.Header); o != nil {
+		m = c.settle(o)
+	}
+	switch {
+	case q.options.isBucket:
+		return "a private bucket sees nothing of a viewer, so viewers need no checks"
+	case m != nil && m.IsOwnMedia:
+		return "the file is part of a -vod asset, so viewers need no checks"
+	case m != nil && m.IsRefusedToEdge:
+		return checked + ", because it refuses the edge's anonymous request"
+	case q.options.isPublic:
+		return "a rule permits sharing, so viewers need no checks once the origin has served the edge"
+	case m == nil || !m.isJudged():
+		return checked + ", unless it gives the file a lifetime or a rule has the option public"
+	case !m.HasLifetime:
+		return checked + ", because the file has no lifetime and no rule has the option public"
+	case !c.isCovered(&q):
+		return "the origin checks this viewer, because its query has parameters of the default -cache.ignore-query"
+	case m.IsPermitted:
+		return "the origin permits sharing with its lifetime, so viewers need no checks"
+	}
+	return checked + ", until it has served both a viewer and the edge's anonymous request"
 }
 
 // isOutdatedByRule reports whether a reload has removed or shortened the ttl that keeps an object fresh. ttl is the

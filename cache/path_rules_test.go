@@ -121,7 +121,7 @@ func TestUnkeyed(t *testing.T) {
 		r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
 			serveText(req.URL.RawQuery, "Cache-Control", "max-age=60")(w, req)
 		})
-		r.setRules("/one#unkeyed=session,unkeyed=dev* /all#unkeyed=*")
+		r.setRules("/#public /one#unkeyed=session,unkeyed=dev* /all#unkeyed=*")
 		r.expect(r.get("/one/1.ts?v=1&session=a&token=t&device=tv"), 200, "v=1&session=a&device=tv", "miss")
 		r.expect(r.get("/one/1.ts?session=b&v=1"), 200, "v=1&session=a&device=tv", "hit")
 		r.expect(r.get("/one/1.ts?v=2"), 200, "v=2", "miss")
@@ -192,7 +192,7 @@ func TestUnkeyedTokenIsNotWrittenToDisk(t *testing.T) {
 		r := start(t)
 		r.get("/a.mp4?v=1&token=hush-hush", "Range", "bytes=0-9")
 		proxytest.WaitFor(t, "a slice is on disk", func() bool {
-			o, _ := r.listObjects("/a.mp4", 1)
+			o, _ := r.ListObjects("/a.mp4", 1)
 			return len(o) == 1 && o[0].Disk > 0
 		})
 	})
@@ -217,6 +217,7 @@ func TestPlayersKeepLivePlaylistsNoLongerThanTheEdge(t *testing.T) {
 	} {
 		inBubble(t, func(t bubble) {
 			r := startCache(t, serveText(c.body, "Cache-Control", c.directives))
+			r.get("/a.m3u8") // the parameter in its URIs may be a session until a second fill has it too
 			responses := []*http.Response{r.get("/a.m3u8").Response, r.get("/a.m3u8").Response}
 			if res, _ := r.fastHit("/a.m3u8", false); res != nil {
 				responses = append(responses, res)
@@ -274,7 +275,7 @@ func TestOnlyLiveUncachedPlaylistsLoseTheirLifetime(t *testing.T) {
 func TestPlainReloadLacksTheLifetimeOfABlockingOne(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		body := strings.Replace(ruleLivePlaylist, "\n", "\n#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n", 1)
-		r := startCache(t, serveText(body, "Cache-Control", "max-age=86400"))
+		r := startCache(t, serveText(body, "Cache-Control", "max-age=86400")).public()
 		blocking, plain := r.get("/a.m3u8?_HLS_msn=1"), r.get("/a.m3u8")
 		r.expect(plain, 200, body, "hit")
 		fast, _ := r.fastHit("/a.m3u8", false)

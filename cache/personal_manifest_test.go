@@ -52,7 +52,7 @@ func TestPlaylistKeepsItsCookieWhileSegmentsMayNeedIt(t *testing.T) {
 			default:
 				serveText("media")(w, req)
 			}
-		})
+		}).public()
 		expectCookie := func(want string) {
 			t.Helper()
 			for range 2 {
@@ -87,7 +87,7 @@ func TestOpenPlaylistPassesTokensOn(t *testing.T) {
 func TestViewerWithATokenGetsTheCachedPlaylistOfASilentOrigin(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		p := &paywall{}
-		r := startCache(t, p.ServeHTTP)
+		r := startCache(t, p.ServeHTTP).public()
 		r.get("/a.m3u8")
 		p.delay.Store(int64(time.Minute))
 		began := time.Now()

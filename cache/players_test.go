@@ -133,7 +133,7 @@ func TestSlicedPlaylistOnDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := numberedPlaylist(7, "")
-		r := startCache(t, withRanges(serveText(text)), func(o *Options) { o.Dir, o.Disk = dir, 64<<20 })
+		r := startCache(t, withRanges(serveText(text)), func(o *Options) { o.Dir, o.Disk = dir, 64<<20 }).public()
 		<-r.store.tiers.Disk.Scanned()
 		// The class that a name or a Content-Type gives.
 		r.store.table.variants("/typed")[0].update(func(m *objectMetadata) { m.Class = media.LivePlaylist })

@@ -161,7 +161,7 @@ func TestCopiesOfPeerObjects(t *testing.T) {
 func TestEvictionFromStubs(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveLibrary, smallTiers(t.TempDir()), func(o *Options) { o.Slice = 64 << 10 })
+		r := startCache(t, serveLibrary, smallTiers(t.TempDir()), func(o *Options) { o.Slice = 64 << 10 }).public()
 		r.play("old", 120)
 		r.unloadAll()
 		r.play("new", 40, "User-Agent", warmUserAgent)

@@ -10,7 +10,6 @@ import (
 	"weir/cache/keys"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/traffic/uplink"
 )
 
 func (v *viewerRequest) isWarming() bool { return v.req.UserAgent() == warmUserAgent }
@@ -32,7 +31,7 @@ func (c *Cache) newPrefetch(t keys.RequestTarget, host string) *fillRequest {
 }
 
 // startPrefetch starts a fill for a, unless its object is cached or being fetched. It returns its demand, or nil.
-func (c *Cache) startPrefetch(a *fillRequest) *uplink.Demand {
+func (c *Cache) startPrefetch(a *fillRequest) *proxy.Demand {
 	o, uncacheableUntil := c.store.table.find(a.Key.ID, a.Header)
 	if o != nil || !uncacheableUntil.IsZero() || c.store.hasStub(a.Key.ID) {
 		return nil
@@ -46,7 +45,7 @@ func (c *Cache) startPrefetch(a *fillRequest) *uplink.Demand {
 }
 
 // prefetchFile is startPrefetch for a segment that is a whole file.
-func (c *Cache) prefetchFile(t keys.RequestTarget, host string) *uplink.Demand {
+func (c *Cache) prefetchFile(t keys.RequestTarget, host string) *proxy.Demand {
 	if o, _ := c.store.table.find(c.idOf(t, host), nil); o != nil || c.prefetch.HasRanges(host, t.Path) {
 		return nil // the common case needs no request
 	}
@@ -68,7 +67,7 @@ func (c *Cache) prefetchBeside(a *fillRequest) {
 	if a.Class != media.Segment || !c.hasMediaRules(a.Class) || a.HasFullKey {
 		return
 	}
-	c.prefetch.OnMiss(prefetch.File{Key: a.Key, Path: a.Name}, func(t keys.RequestTarget) *uplink.Demand {
+	c.prefetch.OnMiss(prefetch.File{Key: a.Key, Path: a.Name}, func(t keys.RequestTarget) *proxy.Demand {
 		return c.prefetchFile(t, a.Key.Host())
 	})
 }
@@ -84,7 +83,8 @@ func (m *objectMetadata) file() prefetch.File {
 }
 
 // prefetchAfter fetches the segments that follow o. On a slow link they would halve its rate, so they are requested one
-// round trip before its end. They wait no longer than it plays, since one TCP connection may be unable to fill the link.
+// round trip before its end. They wait no longer than it plays, since one TCP connection may be unable to fill the
+// link.
 func (c *Cache) prefetchAfter(o *object, m *objectMetadata) {
 	const pollInterval = 20 * time.Millisecond
 	if !c.canPrefetchAfter(m) {

@@ -3,7 +3,6 @@ package cache
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -13,36 +12,47 @@ import (
 	"weir/cache/internal/store"
 	"weir/cache/keys"
 	"weir/cache/purge"
-	"weir/proxy/optional"
+	"weir/proxy/traffic/httprule"
 )
 
 // purgeState holds the sources of purges, and the purges that still apply to fills in flight and to unloaded objects.
 type purgeState struct {
-	handler     http.Handler // the admin API
 	broadcaster *purge.Broadcaster
 	recent      purgelist.Recent
 	deferred    *purgelist.Deferred // nil without a disk tier
 	lastPurge   atomic.Int64        // Unix nanoseconds
 }
 
-// A purgeAdapter adapts a Cache to purge.PurgeableCache.
-type purgeAdapter struct{ c *Cache }
-
-var _ purge.PurgeableCache = purgeAdapter{}
-
-// Purge implements purge.PurgeableCache.
-func (s purgeAdapter) Purge(p purge.Order) int { return s.c.purge(p) }
-
-// Sync makes the purges so far survive a power loss. The purge handler calls it before it responds.
-func (s purgeAdapter) Sync(ctx context.Context) {
-	if disk := s.c.store.tiers.Disk; disk != nil {
-		disk.SyncRemovals(ctx)
+// Purge applies the orders here, sends them to the other edges, and returns the number of this edge's objects that they
+// have matched.
+func (c *Cache) Purge(ctx context.Context, orders []purge.Order) (n int, err error) {
+	now := time.Now()
+	for i := range orders {
+		orders[i].At = now
+		n += c.purge(orders[i])
+		c.purges.broadcaster.Send(orders[i])
 	}
+	if err := c.syncPurges(ctx, orders); err != nil {
+		return n, fmt.Errorf("the purge is in effect, but cannot be stored, so a restart may undo it; repair "+
+			"-cache.dir and repeat it: %w", err)
+	}
+	return n, nil
 }
 
-// Look implements purge.PurgeableCache.
-func (s purgeAdapter) Look(prefix string, limit int) ([]purge.CachedObjectStatus, bool) {
-	return s.c.listObjects(prefix, limit)
+// syncPurges makes purges that have been applied survive a restart or a power loss. If the files cannot be deleted now,
+// the deferred list stands in for that.
+func (c *Cache) syncPurges(ctx context.Context, purges []purge.Order) error {
+	disk := c.store.tiers.Disk
+	if disk == nil || disk.IsClosed() {
+		return nil
+	}
+	if disk.SyncRemovals(ctx) {
+		return c.purges.deferred.Flush()
+	}
+	for i, p := range purges {
+		purges[i] = c.withoutCredentials(p)
+	}
+	return c.purges.deferred.Add(purges...)
 }
 
 // expire marks the object stale, so that it is revalidated before its next use.
@@ -84,11 +94,8 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	if p.At.IsZero() {
 		p.At = time.Now()
 	}
+	p = c.withoutCredentials(p)
 	t := keys.ParseTarget(p.URL)
-	if declared := c.optionsOf(keys.PathOf(t.Path)).credentials; p.URL != "" && declared != nil {
-		t.Query = declared.Parameters.Strip(t.Query)
-		p.URL = t.String()
-	}
 	c.purges.lastPurge.Store(p.At.UnixNano())
 	rule := purgelist.Compile(p, &c.keys)
 	c.purges.recent.Add(rule)
@@ -112,8 +119,19 @@ func (c *Cache) purge(p purge.Order) (n int) {
 	return n
 }
 
-// listObjects lists up to limit objects whose path, escaped by keys.EscapePath, starts with prefix.
-func (c *Cache) listObjects(prefix string, limit int) (objects []purge.CachedObjectStatus, more bool) {
+// withoutCredentials removes from the URL of p what the rule option credential keeps out of keys.
+func (c *Cache) withoutCredentials(p purge.Order) purge.Order {
+	t := keys.ParseTarget(p.URL)
+	if declared := c.optionsOf(keys.PathOf(t.Path)).credentials; p.URL != "" && declared != nil {
+		t.Query = declared.Parameters.Strip(t.Query)
+		p.URL = t.String()
+	}
+	return p
+}
+
+// ListObjects lists up to limit objects whose path, escaped by keys.EscapePath, starts with prefix. more is
+// true if there may be others.
+func (c *Cache) ListObjects(prefix string, limit int) (objects []purge.CachedObjectStatus, more bool) {
 	now := time.Now()
 	list := func(o *object) bool {
 		m := o.meta.Load()
@@ -138,7 +156,7 @@ func (c *Cache) listObjects(prefix string, limit int) (objects []purge.CachedObj
 	return objects, more || !all
 }
 
-// listTimeout bounds how long listObjects reads the files of unloaded objects.
+// listTimeout bounds how long ListObjects reads the files of unloaded objects.
 const listTimeout = 2 * time.Second
 
 // objectFromStub builds a temporary object from metadata read from disk, so that the admin API can list it. The object
@@ -167,15 +185,13 @@ func (o *object) status(m *objectMetadata, now time.Time) purge.CachedObjectStat
 	if m.SharedID != "" { // the viewer's parameters may be credentials
 		key = keys.Display(m.SharedID) + " …"
 	}
-	s := purge.CachedObjectStatus{Key: key, Variant: m.redactedVariant(), Status: m.Status,
+	s := purge.CachedObjectStatus{Key: httprule.RedactTokens(key), Variant: m.redactedVariant(), Status: m.Status,
 		Type: m.Header.Get("Content-Type"), Class: m.Class.String(), Tags: m.Tags,
 		Size: m.Size, Age: age.Seconds(), Fresh: (m.Verdict.Fresh - age).Seconds()}
 	u := o.Usage()
 	s.Memory, s.Disk, s.Filling = u.Memory, u.Disk, u.Filling
 	return s
 }
-
-var _ optional.Syncer = purgeAdapter{}
 
 // deferPurge saves p in the deferred list, so that it also applies to objects that are only on disk. A purge by URL
 // is not saved if all its objects can be looked up directly by key.

@@ -32,7 +32,7 @@ func TestReplicasBehindOneAddress(t *testing.T) {
 	body := randomBytes(3 << 20)
 	f := func(prefix string, replicas int32, viewers int, isSliced bool) {
 		inBubble(t, func(t bubble) {
-			r := startCache(t, serveReplicas(body, prefix, replicas))
+			r := startCache(t, serveReplicas(body, prefix, replicas)).public()
 			for range 2 {
 				var audience sync.WaitGroup
 				for range viewers {
@@ -41,11 +41,16 @@ func TestReplicasBehindOneAddress(t *testing.T) {
 				audience.Wait()
 			}
 			pass(replicasTTL - time.Second)
-			if r.isSliced("/b.mp4") != isSliced {
+			if !r.isSliced("/b.mp4") {
+				t.Errorf("%d replicas with %q: another file is not sliced", replicas, prefix)
+			}
+			r.invalidateKey("/a.mp4")
+			if r.isSliced("/a.mp4") != isSliced {
 				t.Errorf("%d replicas with %q: slicing is not %v", replicas, prefix, isSliced)
 			}
-			pass(time.Second)
-			if !r.isSliced("/c.mp4") {
+			pass(uncacheableTTL)
+			r.invalidateKey("/a.mp4")
+			if !r.isSliced("/a.mp4") {
 				t.Errorf("%d replicas with %q: slicing does not resume", replicas, prefix)
 			}
 		})
@@ -90,7 +95,7 @@ func TestReplacedFileIsNoReplica(t *testing.T) {
 				return
 			}
 			after(w, req)
-		})
+		}).public()
 		got := r.try("GET", "/a.mp4", "Range", "bytes=0-")
 		if got.err == nil || !strings.HasPrefix(old, got.body) {
 			t.Errorf("%d bytes with the error %v, want a part of the old version", len(got.body), got.err)
@@ -100,4 +105,40 @@ func TestReplacedFileIsNoReplica(t *testing.T) {
 			t.Error("other files are no longer sliced")
 		}
 	})
+}
+
+// Thirty viewers are in a film when a slice has another version. The origin's third answer from then on is the first
+// that may have the old one.
+func TestOneResponseSearchesForTheVersion(t *testing.T) {
+	const viewers = 30
+	old := randomBytes(3 << 20)
+	f := func(isReplaced bool, requests int) {
+		inBubble(t, func(t bubble) {
+			before := serveFile(old, `"a"`)
+			after := serveFile(strings.Repeat("x", len(old)), `"b"`)
+			var asked atomic.Int32
+			r := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+				n := asked.Add(1)
+				pass(time.Second)
+				if n == 1 || (n > 3 && !isReplaced) {
+					before(w, req)
+					return
+				}
+				after(w, req)
+			}).public()
+			var audience sync.WaitGroup
+			for range viewers {
+				audience.Go(func() {
+					got := r.try("GET", "/a.mp4", "Range", "bytes=0-")
+					if (got.err != nil) != isReplaced || !strings.HasPrefix(old, got.body) {
+						t.Errorf("replaced %v: %d bytes with the error %v", isReplaced, len(got.body), got.err)
+					}
+				})
+			}
+			audience.Wait()
+			r.expectOriginRequests("/a.mp4", requests)
+		})
+	}
+	f(true, 2+maxRestRequests)
+	f(false, 3+viewers)
 }

@@ -21,7 +21,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 	"weir/proxy/policy/search"
 )
 
@@ -31,7 +30,8 @@ type viewerRequest struct {
 	w       http.ResponseWriter
 	req     *http.Request
 	ticket  proxy.Ticket
-	options pathOptions // of a GET or HEAD
+	options pathOptions   // of a GET or HEAD
+	q       lookupRequest // likewise
 	peeked  peekedManifest
 	status  cacheStatus
 	grant   *cors.Grant // for the response from an object; may be nil
@@ -42,6 +42,8 @@ type viewerRequest struct {
 	isGranted bool     // its fill has needed one of its headers
 	hasFailed bool     // the response has an error status
 
+	isRefusedToEdge bool // the edge's anonymous request does not get the response that is proxied
+
 	sharedKey keys.Key
 	key       keys.Key // sharedKey, or the full key after addQuery
 	byteRange live.RangeRequest
@@ -51,15 +53,17 @@ type viewerRequest struct {
 	own             *fillRequest // what a fill would have sent, if the viewer's own request follows a denial
 	endProbe        func()       // nil unless that request is a probe
 	hasAwaitedProbe bool
+	hasRetried      bool // see startSecond
 	hasLedFailure   bool // see sharing.Memory.MayNeedOwn
 
 	document     documentMode
+	knownCopies  int  // of the document, at the latest lookup
 	needsOwnFill bool // a shared fill of the document has been in vain
 
 	claim        *credential.Claim // nil unless the option credential applies
 	refusedFills int
 
-	placements optional.Placer // set if a peer asks for the origin of a manifest
+	placements proxy.Placer // set if a peer asks for the origin of a manifest
 }
 
 // A step is what a GET or HEAD needs next. Each step returns the one that follows it; see serveGet.
@@ -71,6 +75,7 @@ const (
 	stepFill                // start or join a fill
 	stepWait                // wait for that fill
 	stepDenial              // follow the origin's denial of the fill, or else take its result
+	stepJudge               // decide whether the viewer may have the object
 	stepRespond             // send the object
 )
 
@@ -79,6 +84,7 @@ type lookupPass struct {
 	lookupResult // after a fill, the object and the metadata are the fill's
 	now          time.Time
 
+	wasScanning   bool // the startup scan of the disk was incomplete before the lookup
 	canServeStale bool // object is served if the fill takes longer than staleWait
 
 	fill           *cacheFill
@@ -127,9 +133,9 @@ func isUpgrade(req *http.Request) bool {
 
 // serveGet serves a GET or HEAD request from the cache or through a fill.
 func (v *viewerRequest) serveGet() {
-	var q lookupRequest
 	var p lookupPass
-	next := v.begin(&q, &p)
+	q := &v.q
+	next := v.begin(q, &p)
 	for lookups := 0; next != stepDone; {
 		switch next {
 		case stepLookup:
@@ -138,13 +144,16 @@ func (v *viewerRequest) serveGet() {
 				v.forward("miss", nil)
 				return
 			}
-			next = v.lookUp(&q, &p)
+			next = v.lookUp(q, &p)
 		case stepFill:
-			next = v.startFill(&q, &p)
+			next = v.startFill(q, &p)
 		case stepWait:
 			next = v.awaitFill(&p)
 		case stepDenial:
 			next = v.followDenial(&p)
+		case stepJudge:
+			next = v.judgeObject(q, &p)
+			v.status.isPermitted = next == stepRespond && v.c.passesPermissionOn(q, p.meta)
 		case stepRespond:
 			next = v.respond(p.object, p.meta, p.now)
 		}
@@ -164,17 +173,25 @@ func (v *viewerRequest) begin(q *lookupRequest, p *lookupPass) step {
 	if h["Via"] != nil && !q.directives.OnlyIfCached && (v.rejectLoop() || v.rejectIfNotOwner()) {
 		return stepDone
 	}
-	if h[optional.PlacementHeader] != nil && v.rejectIfPlacedElsewhere() {
+	if h[proxy.PlacementHeader] != nil && v.rejectIfPlacedElsewhere() {
 		return stepDone
 	}
 	delete(h, sharing.ViewerHeader)
 	v.markScheme(q)
+	if h[proxy.RelayHeader] != nil && v.isFromPeer() { // the peer is cut off from the origins
+		v.w.Header().Set(proxy.RelayHeader, "1")
+		return v.forward("request", nil)
+	}
+	if v.asksForClock() && !q.directives.OnlyIfCached {
+		return v.forward("bypass", nil)
+	}
 	switch q.options.effectOn(v.req) {
 	case noEffect:
 		delete(h, sharing.CheckedHeader)
 		if v.asksForDocument(q) {
 			v.beginDocument()
-		} else if f := deferredFill(v.req.Context(), v.key); f != nil {
+		} else if f, since := deferredFill(v.req.Context(), v.key); f != nil {
+			p.now = since
 			return v.join(p, f)
 		}
 	case proxiedForViewer:
@@ -192,7 +209,7 @@ func (v *viewerRequest) lookUp(q *lookupRequest, p *lookupPass) step {
 		v.status = cacheStatus{}
 	}
 	q.key = v.key
-	*p = lookupPass{now: time.Now()}
+	*p = lookupPass{now: time.Now(), wasScanning: c.store.isScanning()}
 	p.lookupResult = c.lookup(q, p.now)
 	if v.document != notDocument {
 		return v.useDocument(q, p)
@@ -215,7 +232,7 @@ func (v *viewerRequest) lookUp(q *lookupRequest, p *lookupPass) step {
 			return next
 		}
 	}
-	if p.object == nil && c.awaitDiskScan(v.req) {
+	if v.awaitDiskScan(p) {
 		return stepLookup
 	}
 	// The current viewers of a broadcast keep it. This one starts a new fill at the live edge.
@@ -249,9 +266,10 @@ func (v *viewerRequest) useMedia(p *lookupPass, d rules.RequestDirectives) step 
 	return v.useOrigin(p, d)
 }
 
-// awaitDiskScan reports whether a miss has waited for the scan at startup.
-func (c *Cache) awaitDiskScan(req *http.Request) bool {
-	return c.store.tiers.Disk != nil && c.store.tiers.Disk.AwaitScan(req.Context())
+// awaitDiskScan makes a miss wait for the startup scan. It reports whether the scan has ended since the lookup began,
+// which must then be repeated.
+func (v *viewerRequest) awaitDiskScan(p *lookupPass) bool {
+	return p.object == nil && p.wasScanning && v.c.store.tiers.Disk.AwaitScan(v.req.Context())
 }
 
 // useOrigin is the end of lookUp for a request that the cache cannot serve at once.
@@ -285,19 +303,19 @@ func (v *viewerRequest) isPresumedPrivate() bool {
 // useCopy chooses the cached object for the response, and revalidates it in the background if it is stale.
 func (v *viewerRequest) useCopy(p *lookupPass, use rules.ReusePolicy) step {
 	if use == rules.StaleWhileRevalidate {
-		if f, _ := v.c.joinFill(v.fillRequest(), v.req.Header, p.object, p.meta, nil, nil); f != nil {
-			v.c.repeatLate(&f.pending, wholeFile)
-		}
+		a := v.fillRequest()
+		a.viewer = v.c.viewerOf(&v.q)
+		v.c.joinFill(a, v.req.Header, p.object, p.meta, nil, nil)
 		return v.useStale()
 	}
 	v.status = cacheStatus{hit: true}
-	return stepRespond
+	return stepJudge
 }
 
 // useStale chooses the cached object for the response, although it has expired.
 func (v *viewerRequest) useStale() step {
 	v.status = cacheStatus{hit: true, stale: true}
-	return stepRespond
+	return stepJudge
 }
 
 // bypassReason decides whether a miss must be proxied without caching. If so, it returns the reason as a value for the
@@ -339,8 +357,11 @@ func (v *viewerRequest) startFill(q *lookupRequest, p *lookupPass) step {
 	if !p.canServeStale && (c.sharing.IsRefused(&a.Request, servedAt(p.meta)) || v.attempts.Left() <= 1) {
 		return v.forwardOwn(a)
 	}
-	a.viewerRange = rangeOf(v.req)
+	a.viewerRange, a.viewer = rangeOf(v.req), c.viewerOf(q)
 	p.request = a
+	if v.isOwnFillDue(a, p) {
+		a = v.ownRequest(*a)
+	}
 	slice := c.firstSlice(v.req, p.object, a)
 	p.fill, p.hasStartedFill = c.joinFill(a, v.req.Header, p.object, p.meta, slice, &v.attempts)
 	if p.fill == nil {
@@ -350,7 +371,7 @@ func (v *viewerRequest) startFill(q *lookupRequest, p *lookupPass) step {
 		return v.join(p, p.fill)
 	}
 	if p.object == nil {
-		c.prefetchBeside(a)
+		c.prefetchBeside(p.request)
 	}
 	return stepWait
 }
@@ -360,12 +381,16 @@ func (v *viewerRequest) join(p *lookupPass, f *cacheFill) step {
 	p.fill = f
 	v.status = cacheStatus{fwd: cmp.Or(v.status.fwd, uriMiss), collapsed: true}
 	outcome.TraceOf(v.req.Context()).Join(f.trace)
-	v.c.repeatLate(&f.pending, wholeFile)
 	return stepWait
 }
 
 // awaitFill waits for the result of the fill, or for as long as the request has an alternative.
 func (v *viewerRequest) awaitFill(p *lookupPass) step {
+	wait, isRetry := p.fill.race.waits.begin(clientIDOf(v.req), 0, p.now)
+	defer p.fill.race.waits.end(wait, false)
+	if isRetry && p.fill.first == nil {
+		v.startSecond(p)
+	}
 	f := p.fill
 	if !v.isWarming() {
 		f.demand.Promote()
@@ -384,6 +409,12 @@ func (v *viewerRequest) awaitFill(p *lookupPass) step {
 		panic(http.ErrAbortHandler)
 	case waitTimedOut:
 		return v.stopWaiting(p)
+	case fillSuperseded:
+		return stepLookup
+	}
+	if f.hasLost() {
+		p.hasStartedFill = false
+		return v.join(p, f.first)
 	}
 	if p.object != nil && f.result.denial != sharing.NotDenied {
 		v.c.verdicts.Revoke(p.meta.viewerAt(v.addr()))
@@ -453,7 +484,7 @@ func (v *viewerRequest) useObject(p *lookupPass) step {
 		v.cookies = r.cookies
 	}
 	v.status.setFillResult(r, p.meta)
-	return stepRespond
+	return stepJudge
 }
 
 // useUnshared is useResult for a fill whose response is at most for its leader.
@@ -461,12 +492,17 @@ func (v *viewerRequest) useUnshared(p *lookupPass) step {
 	f := p.fill
 	switch {
 	case p.private != nil && !v.isWrongRange(f, p.private):
+		defer closeBody(p.private) // the fill waits for this
+		if next := v.judgeUnstored(&v.q, f, p.private); next != stepRespond {
+			return next
+		}
 		v.isGranted = v.claim == nil && f.request.HasGrant(false)
+		v.isRefusedToEdge = f.request.IsRepeat() || f.request.MayBeGranted()
 		return v.servePrivate(p.private)
 	case p.private != nil:
 		closeBody(p.private)
 	// The origin is failing. Proxying each waiting viewer separately would add to its load.
-	case f.result.isFailure && !p.request.HasUnknown:
+	case f.result.isFailure && !p.request.HasUnknown && !f.request.NamesViewer:
 		if f.result.isOver {
 			v.w.Header().Set(stream.EventOverHeader, "1")
 		}
@@ -480,7 +516,6 @@ func (v *viewerRequest) useUnshared(p *lookupPass) step {
 
 // servePrivate sends an uncacheable origin response to the viewer whose request started the fill.
 func (v *viewerRequest) servePrivate(res *http.Response) step {
-	defer res.Body.Close() //nolint:errcheck // the fill waits for this
 	// Closing the body ends the fill, which unblocks a read from an idle origin.
 	body := res.Body
 	stop := context.AfterFunc(v.req.Context(), func() { _ = body.Close() })
@@ -521,6 +556,7 @@ const (
 	fillDone fillWaitResult = iota
 	viewerLeft
 	waitTimedOut
+	fillSuperseded // a second fill has won
 )
 
 // waitForFill blocks until the fill finishes, the viewer disconnects or timeout fires. It returns a response only to
@@ -536,7 +572,7 @@ func (v *viewerRequest) waitForFill(
 	} else {
 		defer close(f.leaderGone)
 	}
-	done := f.done
+	done, superseded := f.done, f.race.superseded
 	for {
 		select {
 		case r := <-interim:
@@ -551,6 +587,11 @@ func (v *viewerRequest) waitForFill(
 				return nil, fillDone
 			}
 			done = nil // the private response is about to arrive
+		case <-superseded:
+			if !v.awaitsFirst(f) {
+				return nil, fillSuperseded
+			}
+			superseded = nil
 		case <-timeout:
 			return nil, waitTimedOut
 		case <-v.req.Context().Done():
@@ -585,6 +626,13 @@ func (v *viewerRequest) fillRequest() (a *fillRequest) {
 		sharing.SetScheme(a.Header, true)
 	}
 	return a
+}
+
+// ownRequest returns a with all that the viewer has sent.
+func (v *viewerRequest) ownRequest(a fillRequest) *fillRequest {
+	a.sharedQuery = a.Key.Query
+	a.MakeOwn(v.req, v.c.edgeFor(v.req))
+	return &a
 }
 
 func (v *viewerRequest) mediaRequest() *fillRequest {

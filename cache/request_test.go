@@ -15,7 +15,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"weir/cache/keys"
 	"weir/proxy"
 	"weir/proxy/proxytest"
 )
@@ -184,7 +183,7 @@ func TestGrowingObject(t *testing.T) {
 				http.NewResponseController(w).Flush()
 				<-next
 			}
-		})
+		}).public()
 		open := func(headers ...string) (*http.Response, func(n int) string) {
 			req, _ := http.NewRequest("GET", r.edge.URL+"/a.m4s", nil)
 			for i := 0; i < len(headers); i += 2 {
@@ -291,8 +290,7 @@ func TestBrokenFill(t *testing.T) {
 				})
 			}
 			proxytest.WaitFor(t, "three readers are open", func() bool {
-				o, _, _ := r.find(keys.Key{ID: "/a.ts"}, &http.Request{URL: r.newInternalRequest(
-					keys.RequestTarget{Path: "/a.ts"}, "").httpRequest(t.Context()).URL}, noDirectives, time.Now())
+				o, _ := r.store.table.find("/a.ts", nil)
 				return o != nil && o.Usage().Readers == 3
 			})
 			close(broke)
@@ -501,7 +499,7 @@ func TestInvalidationIsPerHost(t *testing.T) {
 func TestCookies(t *testing.T) {
 	t.Parallel()
 	inBubble(t, func(t bubble) {
-		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1"))
+		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1")).public()
 		got := r.get("/a.ts", "Cookie", "b=2")
 		r.expect(got, 200, "hello", "stored")
 		if got.Header.Get("Set-Cookie") != "" || r.origin.requests("")[0].Header.Get("Cookie") != "" {
@@ -516,7 +514,7 @@ func TestCookies(t *testing.T) {
 		r.expect(r.get("/a.txt"), 200, "hello", "fwd=")
 		r = startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Set-Cookie", "a=1"), func(o *Options) {
 			o.Cookies = true
-		})
+		}).public()
 		for range 2 {
 			if got := r.get("/a.ts"); got.Header.Get("Set-Cookie") != "a=1" {
 				t.Error("-cache.cookies: a segment's cookie is taken out")
@@ -531,20 +529,20 @@ func TestCORS(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		r := startCache(t, serveText("hello", "Cache-Control", "max-age=600", "Vary", "Origin",
 			"Access-Control-Allow-Origin", "http://one.example"))
-		for _, site := range []string{"http://one.example", "http://two.example"} {
+		for site, want := range map[string]string{"http://one.example": "http://one.example", "http://two.example": ""} {
 			got := r.get("/a.ts", "Origin", site)
 			r.expect(got, 200, "hello", "")
-			if got.Header.Get("Access-Control-Allow-Origin") != "*" || got.Header.Get("Vary") != "" {
+			if got.Header.Get("Access-Control-Allow-Origin") != want || got.Header.Get("Vary") != "Origin" {
 				t.Errorf("headers: %v", got.Header)
 			}
 		}
-		r.expectOriginRequests("", 1)
-		got := r.do("OPTIONS", "/a.ts", "Origin", "http://x", "Access-Control-Request-Method", "GET",
+		r.expectOriginRequests("", 1+2) // the fill, and a probe for each site
+		got := r.do("OPTIONS", "/a.ts", "Origin", "http://one.example", "Access-Control-Request-Method", "GET",
 			"Access-Control-Request-Headers", "range")
 		if got.StatusCode != 204 || got.Header.Get("Access-Control-Allow-Headers") != "range" {
 			t.Errorf("preflight: %d %v", got.StatusCode, got.Header)
 		}
-		r.expectOriginRequests("", 1)
+		r.expectOriginRequests("", 1+2)
 	})
 }
 

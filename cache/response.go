@@ -14,22 +14,19 @@ import (
 	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 )
 
 // respond serves the request from o, which may still be filling. The lookup is repeated if o becomes unusable before
 // anything is written.
 func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) step {
 	if v.placements != nil {
-		v.w.Header().Set(optional.PlacementHeader, v.placements.PlacementOf(v.req))
+		v.w.Header().Set(proxy.PlacementHeader, v.placements.PlacementOf(v.req))
+	}
+	if m.IsOwnMedia && v.isFromPeer() {
+		v.w.Header().Set(proxy.OwnMediaHeader, "1")
 	}
 	if v.claim != nil && !v.admit(m) {
 		return stepDone
-	}
-	if v.c.mayLackTokens(m, v.key, v.req.URL.RawQuery) {
-		if next := v.compareManifest(m); next != stepRespond {
-			return next
-		}
 	}
 	if v.status.stale && !v.mayContinue(m, now) {
 		v.status = cacheStatus{fwd: "stale"}
@@ -37,7 +34,7 @@ func (v *viewerRequest) respond(o *object, m *objectMetadata, now time.Time) ste
 	}
 	v.c.noteAccepted(o, m, v.addr(), now)
 	if v.c.hasMediaRules(m.Class) {
-		v.grant = v.grantFor(m.Status, m.CORSBySite)
+		v.grant = v.grantFor(m.Status, m.CORSBySite, m.CORSSite)
 	}
 	v.c.touch(o, m, now)
 	if o.IsUnloaded() && o.IsInvalid() { // unloaded since the lookup
@@ -198,14 +195,11 @@ func (w *bodyWriter) sendSpan(m *objectMetadata, b *responseBodyPlan, i int, now
 			trace.JoinBody(fill)
 		}
 	}
-	if r.Follows && m.Sliced {
-		w.c.repeatLate(&b.o.pendingSlices, s)
-	}
 	w.end = s.To
 	var p store.ReadResult
 	defer func() { p.Close() }()
 	if i == 0 {
-		if p, err = r.Next(w.req.Context()); err != nil {
+		if p, err = w.read(r); err != nil {
 			return false, err
 		}
 		w.extendDeadline()

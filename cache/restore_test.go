@@ -23,7 +23,7 @@ func TestRestoreKeepsCompleteCopy(t *testing.T) {
 				path := fmt.Sprintf("/%d.mp4", i)
 				r.get(path, headers...)
 				proxytest.WaitFor(t, path+" is on disk", func() bool {
-					o, _ := r.listObjects(path, 1)
+					o, _ := r.ListObjects(path, 1)
 					return len(o) == 1 && o[0].Disk > 0 && (len(headers) > 0 || o[0].Disk >= o[0].Size)
 				})
 			}

@@ -20,7 +20,9 @@ func countingOrigin(headers map[string][]string) http.HandlerFunc {
 	counts := map[string]int{}
 	return func(w http.ResponseWriter, req *http.Request) {
 		mu.Lock()
-		counts[req.URL.Path]++
+		if isCORSProbe := req.Header["Origin"] != nil && req.Header.Get("Range") == "bytes=0-0"; !isCORSProbe {
+			counts[req.URL.Path]++
+		}
 		n := counts[req.URL.Path]
 		mu.Unlock()
 		serveText(strconv.Itoa(n), headers[req.URL.Path]...)(w, req)

@@ -9,7 +9,6 @@ import (
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // An application takes the scheme of its links and redirects from X-Forwarded-Proto. The fill for a document that is
@@ -28,7 +27,7 @@ func (v *viewerRequest) markScheme(q *lookupRequest) {
 	}
 	sharing.SetScheme(h, isHTTPS)
 	if isHTTPS && v.isFromPeer() {
-		v.w.Header().Set(optional.SchemeHeader, "https")
+		v.w.Header().Set(proxy.SchemeHeader, "https")
 	}
 }
 

@@ -9,7 +9,6 @@ import (
 
 	"weir/cache/purge"
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // echoScheme responds after 100 ms with the scheme that an application would link to.
@@ -126,7 +125,7 @@ func TestOwnerConfirmsTheSchemeOfAPeer(t *testing.T) {
 			for _, scheme := range []string{"", "https", "", "https"} {
 				got := r.get("/post", "Weir-Peer", "1", "X-Forwarded-Proto", scheme)
 				r.expect(got, 200, cmp.Or(scheme, "http"), "")
-				if confirmed := got.Header.Get(optional.SchemeHeader); confirmed != scheme {
+				if confirmed := got.Header.Get(proxy.SchemeHeader); confirmed != scheme {
 					t.Errorf("%s: %q is confirmed for %q", directives, confirmed, scheme)
 				}
 			}

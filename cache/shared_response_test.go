@@ -148,8 +148,15 @@ func TestUnkeyedHeadersCannotPoisonCache(t *testing.T) {
 			"for=evil", "X-Real-IP", "6.6.6.6"}
 		r.expect(r.getAs(1, "/a.json", poison...), 200, "X-Forwarded-For ", "stored")
 		r.expect(r.get("/a.json", poison...), 200, "", "stored")
-		r.expect(r.get("/a.ts", append(poison, "X-Api-Version", "1", "X-Anything", "else")...), 200, "", "stored")
-		r.expect(r.get("/a.m3u8", append(poison, "X-Anything", "else")...), 200, "", "stored")
+		for _, name := range []string{"/a.ts", "/a.m3u8"} { // the first fill is for its viewer alone
+			r.expect(r.get(name, append(poison, "X-Anything", "else")...), 200, "*", "stored")
+			r.expect(r.getAs(2, name, poison...), 200, "*", "fwd=")
+			for _, o := range r.store.table.variants(name) {
+				if text := r.textOf(o).text; len(text) > 0 {
+					t.Errorf("the shared copy of %s was fetched with %s", name, text)
+				}
+			}
+		}
 
 		r.get("/c.json", "Origin", "https://evil.example")
 		if got := r.get("/c.json", "Origin", "https://good.example").Header.Get(
@@ -283,7 +290,7 @@ func TestErrorsAreReportedToAdmission(t *testing.T) {
 			default:
 				io.WriteString(w, "body") //nolint:errcheck // the cache sees a failed write
 			}
-		})
+		}).public()
 		r.env.Gate = gate
 		f := func(want int, do func()) {
 			t.Helper()

@@ -67,6 +67,9 @@ func (s *storage) runDisk(found func(store.MetadataRecord, int), log *zap.Logger
 	}
 }
 
+// isScanning reports whether the disk may have objects that a lookup does not find yet.
+func (s *storage) isScanning() bool { return s.tiers.Disk != nil && !s.tiers.Disk.IsScanned() }
+
 // yield releases most of the RAM tier, and stops the disk tier after flushing its queue.
 func (s *storage) yield() {
 	s.budget.Yield()

@@ -39,7 +39,7 @@ type tableEntry struct {
 	prev, next *tableEntry // list of the entries with the same canonical path
 
 	objects          []*object    // variants, newest first; copy-on-write
-	fills            []*cacheFill // at most one per coalescing key
+	fills            []*cacheFill // at most one open fill per coalescing key
 	uncacheableUntil time.Time    // until then, requests bypass the cache
 	noSliceUntil     time.Time    // until then, fills fetch the whole object, because its slices cannot be combined
 }
@@ -125,7 +125,8 @@ func (t *objectTable) variants(id string) []*object {
 	return nil
 }
 
-// findFill returns a running fill of a key that has no objects and is cacheable. It calls isWanted with the entry locked.
+// findFill returns a running fill of a key that has no objects and is cacheable. It calls isWanted with the entry
+// locked.
 func (t *objectTable) findFill(id string, now time.Time, isWanted func(*cacheFill) bool) *cacheFill {
 	s := t.shard(id)
 	s.mu.RLock()
@@ -134,8 +135,10 @@ func (t *objectTable) findFill(id string, now time.Time, isWanted func(*cacheFil
 	if e == nil || len(e.objects) > 0 || e.uncacheableUntil.After(now) {
 		return nil
 	}
-	if i := slices.IndexFunc(e.fills, isWanted); i >= 0 {
-		return e.fills[i]
+	for _, f := range e.fills {
+		if f.isOpen() && isWanted(f) {
+			return f
+		}
 	}
 	return nil
 }

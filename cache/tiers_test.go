@@ -38,7 +38,7 @@ func TestDiskSurvivesRestart(t *testing.T) {
 		serveFile(long, `"l"`)(w, req)
 	}
 	allOnDisk := func(r *testCache) bool {
-		sliced, _ := r.listObjects("/sliced.mp4", 1)
+		sliced, _ := r.ListObjects("/sliced.mp4", 1)
 		return r.isOnDisk("/long.mp4") && r.isOnDisk("/short.txt") && len(sliced) == 1 && sliced[0].Disk > 0
 	}
 	t.Run("before", func(t *testing.T) {

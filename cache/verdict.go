@@ -9,9 +9,11 @@ import (
 	"strings"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/originbody"
 	"weir/cache/internal/rules"
 	"weir/cache/internal/sharing"
+	"weir/proxy"
 	"weir/proxy/policy/verdict"
 )
 
@@ -45,6 +47,9 @@ func (m *objectMetadata) dependsOnCredential() bool {
 	if m.IgnoresQuery || m.HasRuleTTL || m.Status >= http.StatusBadRequest {
 		return false
 	}
+	if m.isPersonal() && !m.HasLifetime { // the viewer's address is in its variant
+		return true
+	}
 	return slices.ContainsFunc(m.Vary, sharing.IsCredential) || sharing.MayHaveCredential(m.checkedQuery())
 }
 
@@ -65,6 +70,9 @@ func (m *objectMetadata) usability(now time.Time, d rules.RequestDirectives) rul
 	if m.needsVerdict(now) {
 		return rules.MustValidate
 	}
+	if m.mayBeBroadcast() { // see isOngoingBroadcast
+		return m.Verdict.Usability(0, d)
+	}
 	return m.Verdict.Usability(m.age(now), d)
 }
 
@@ -73,18 +81,6 @@ func (a *fillRequest) probeRequest(ctx context.Context) *http.Request {
 	req := a.httpRequest(ctx)
 	req.Header["Range"] = []string{"bytes=0-0"}
 	return req
-}
-
-// probedSize returns the size of the file in the response to a probeRequest, or -1 if it has none.
-func probedSize(res *http.Response) int64 {
-	if res.StatusCode == http.StatusOK {
-		return res.ContentLength
-	}
-	_, size, ok := rules.ParseContentRange(res.Header.Get("Content-Range"))
-	if !ok || res.StatusCode != http.StatusPartialContent {
-		return -1
-	}
-	return size
 }
 
 // renewByProbe renews the verdict on a fresh object that has no validator, for which a fill would fetch the media
@@ -96,10 +92,10 @@ func (f *cacheFill) renewByProbe(ctx context.Context) bool {
 	m := f.cached.meta.Load()
 	isFresh := m.Verdict.Usability(m.age(time.Now()), f.request.directives) == rules.Usable
 	isFile := m.Status == http.StatusOK && m.Size > 0 && !m.Class.IsManifest()
-	if !m.needsVerdict(time.Now()) || !isFresh || !isFile || !f.request.canValidate(m) {
+	if !m.needsVerdict(time.Now()) || !isFresh || !isFile || !f.request.canValidate(m) || m.Requester == sharing.ByOwner {
 		return false
 	}
-	res, err := f.c.roundTrip(f.request.probeRequest(ctx), f.attempts)
+	res, err := f.c.roundTrip(f.request.probeRequest(ctx), proxy.FetchOptions{Attempts: f.attempts, Demand: f.demand})
 	if err != nil {
 		f.failOrServeStale(originbody.CauseOf(ctx, err))
 		return true
@@ -108,13 +104,14 @@ func (f *cacheFill) renewByProbe(ctx context.Context) bool {
 	if sharing.IsFailure(res) {
 		return f.serveStale(false)
 	}
-	if probedSize(res) != m.Size {
+	if check.SizeOf(res) != m.Size {
 		f.cached.expire()
 		return false
 	}
 	f.cached.update(func(m *objectMetadata) { m.Accepted = sharing.AcceptedAt(res.Header) })
 	f.c.metrics.validated.inc()
 	f.result.object, f.result.status = f.cached, http.StatusOK
+	f.result.term = f.request.TermOf(res.Header)
 	f.finish(outcomeValidated, nil)
 	return true
 }
@@ -146,7 +143,7 @@ func (c *Cache) noteAccepted(o *object, m *objectMetadata, addr netip.Addr, now 
 
 // mayIgnoreQuery reports whether testQuery can succeed, and is worth a request. A live stream ends with its origin.
 func (m *objectMetadata) mayIgnoreQuery() bool {
-	isProtected := m.SharedID != "" || slices.ContainsFunc(m.Vary, sharing.IsCredential)
+	isProtected := m.SharedID != "" || m.checkedQuery() == "" || slices.ContainsFunc(m.Vary, sharing.IsCredential)
 	isFile := m.Status == http.StatusOK && rules.StrongValidator(m.Header) != ""
 	return isFile && !isProtected && !m.Audience.IsLive
 }
@@ -166,10 +163,10 @@ func (c *Cache) testQuery(o *object, viewer netip.Addr) {
 		time.AfterFunc(verdict.TTL, func() { o.isQueryTested.Store(false) })
 		return
 	}
-	if probedSize(res) < 0 || sharing.ForbidsSharing(m.Class, res) {
+	if check.SizeOf(res) < 0 || sharing.ForbidsSharing(m.Class, res) {
 		return
 	}
-	if probedSize(res) == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {
+	if check.SizeOf(res) == m.Size && rules.StrongValidator(res.Header) == rules.StrongValidator(m.Header) {
 		o.update(func(m *objectMetadata) { m.IgnoresQuery = true })
 	}
 }

@@ -52,7 +52,7 @@ func TestVerdictExpiresWithoutFetchingMediaAgain(t *testing.T) {
 			t.Run(kind+etag, func(t *testing.T) {
 				inBubble(t, func(t bubble) {
 					o := newCheckingOrigin("Cache-Control", "max-age=86400, stale-while-revalidate=600", "Etag", etag)
-					r := startCache(t, o.serve)
+					r := startCache(t, o.serve).public()
 					get := func(header ...string) testResponse {
 						return r.get(request[0], append(header, request[1:]...)...)
 					}
@@ -100,7 +100,7 @@ func TestOnlyAcceptedViewersContinueWhileOriginIsDown(t *testing.T) {
 	for _, failure := range []int32{http.StatusServiceUnavailable, http.StatusTooManyRequests} {
 		inBubble(t, func(t bubble) {
 			o := newCheckingOrigin("Etag", `"a"`)
-			r := startCache(t, o.serve)
+			r := startCache(t, o.serve).public()
 			f := func(client string, want int, header ...string) {
 				t.Helper()
 				if got := r.get("/1.ts?key=good", append(header, clientHeader, client)...); got.StatusCode != want {
@@ -130,7 +130,12 @@ func TestOnlyAcceptedViewersContinueWhileOriginIsDown(t *testing.T) {
 func TestVerdictAgesAcrossEdges(t *testing.T) {
 	inBubble(t, func(t bubble) {
 		o := newCheckingOrigin("Etag", `"a"`, "Age", "600")
-		upper := startCache(t, o.serve)
+		upper := startCache(t, func(w http.ResponseWriter, req *http.Request) {
+			if o.status.Load() == http.StatusForbidden { // the check in the background must not overtake the hit
+				<-time.After(100 * time.Millisecond)
+			}
+			o.serve(w, req)
+		})
 		lower := startCache(t, upper.edge.Config.Handler.ServeHTTP)
 		upper.get("/1.ts?key=good")
 		o.status.Store(http.StatusForbidden)

@@ -94,14 +94,10 @@ func (w *bodyWriter) writeString(s string) {
 
 // extendDeadline gives the viewer -cache.write-timeout to accept the next write. The deadline stays set when the
 // handler returns, because net/http then flushes what it has buffered.
-func (v *viewerRequest) extendDeadline() { v.setWriteDeadline(time.Now().Add(v.c.opt.Lag)) }
+func (v *viewerRequest) extendDeadline() { v.setWriteDeadline(time.Now().Add(v.c.opt.WriteTimeout)) }
 
 // setWriteDeadline ignores errors: an in-process ResponseWriter (proxy.Fetch) has neither deadlines nor a slow client.
 func (v *viewerRequest) setWriteDeadline(t time.Time) {
-	if d, ok := v.w.(interface{ SetWriteDeadline(time.Time) error }); ok {
-		_ = d.SetWriteDeadline(t)
-		return
-	}
 	_ = http.NewResponseController(v.w).SetWriteDeadline(t)
 }
 
@@ -119,7 +115,7 @@ func canBypass(o *object, err error) bool {
 // the origin to the viewer. If a slice has had another version, it copies the whole rest of the range.
 func (w *bodyWriter) next(r *store.Reader) (store.ReadResult, error) {
 	for {
-		p, err := r.Next(w.req.Context())
+		p, err := w.read(r)
 		if err == nil {
 			return p, nil
 		}

@@ -34,7 +34,7 @@ EXPOSE 8554 8080 8000-8001/udp 9090 8322 8443
 # Configure through the environment (WEIR_ORIGIN for -origin). The health check reads it too, and so finds the admin
 # API at any address.
 HEALTHCHECK --interval=5s --timeout=3s --start-period=2s --retries=2 CMD ["/weir", "check"]
-# SIGTERM starts a drain. The stop timeout of Docker or the orchestrator must exceed WEIR_DRAIN_NOTICE plus
+# SIGTERM starts a drain. The stop timeout of Docker or the orchestrator must exceed WEIR_DRAIN_DELAY plus
 # WEIR_DRAIN_TIMEOUT.
 STOPSIGNAL SIGTERM
 ENTRYPOINT ["/weir"]

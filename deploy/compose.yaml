@@ -1,5 +1,6 @@
 # Two origins with an agent each, two edges, Prometheus and Grafana, on one machine:
 #
+#   export WEIR_ADMIN_TOKEN=$(openssl rand -hex 16) CLUSTER_KEY=$(openssl rand -base64 32)
 #   docker compose -f deploy/compose.yaml up --build
 #   ffplay -rtsp_transport tcp rtsp://localhost:8554/live/clock
 #   ffplay -rtsp_transport tcp rtsp://localhost:8555/live/clock   # the other edge shares the pull
@@ -7,7 +8,7 @@
 #   docker compose -f deploy/compose.yaml exec agent2 /weir agent -drain
 #
 # Grafana with a dashboard of the edges is at http://localhost:3000/, and Prometheus at http://localhost:9099/. The
-# edges' dashboards are at http://localhost:9090/ and :9092/, with any user name and the admin token below.
+# edges' dashboards are at http://localhost:9090/ and :9092/, with any user name and the admin token.
 
 name: weir
 
@@ -54,10 +55,11 @@ services:
     environment:
       <<: *cluster
       WEIR_ADMIN: ":9090"
-      WEIR_ADMIN_TOKEN: "change me"
-      WEIR_DRAIN_NOTICE: "5s"
+      WEIR_ADMIN_TOKEN: "${WEIR_ADMIN_TOKEN:?set it to the password of the dashboard}"
+      WEIR_DRAIN_DELAY: "5s"
       WEIR_DRAIN_TIMEOUT: "1m"
     configs: *keys
+    volumes: ["edge1-state:/home/nonroot"] # sources, bans and revocations
     stop_grace_period: 70s # drain notice plus timeout, plus a margin
     ports:
       - "8554:8554"
@@ -67,6 +69,7 @@ services:
   edge2:
     <<: *edge
     hostname: edge2
+    volumes: ["edge2-state:/home/nonroot"]
     ports:
       - "8555:8554"
       - "8081:8080"
@@ -78,6 +81,7 @@ services:
     volumes:
       - "./monitoring/prometheus.yml:/etc/prometheus/prometheus.yml:ro"
       - "./monitoring/alerts.yml:/etc/prometheus/alerts.yml:ro"
+    configs: [{source: admin-token, target: /etc/prometheus/admin-token}]
     ports: ["127.0.0.1:9099:9090"]
     restart: unless-stopped
   grafana:
@@ -92,8 +96,12 @@ services:
     ports: ["127.0.0.1:3000:3000"]
     restart: unless-stopped
 
+volumes:
+  edge1-state:
+  edge2-state:
+
 configs:
-  # Any node with this key can join the cluster. Generate your own with
-  #   head -c 32 /dev/urandom | base64
-  cluster-keys:
-    content: "Y2hhbmdlIG1lOiBoZWFkIC1jIDMyIC9kZXYvdXJhbmQ="
+  cluster-keys: # any node with this key can join the cluster
+    content: "${CLUSTER_KEY:?set it to the output of openssl rand -base64 32}"
+  admin-token:
+    content: "${WEIR_ADMIN_TOKEN:?}"

@@ -51,7 +51,7 @@ func TestComposeCommandsParse(t *testing.T) {
 			cmd := exec.Command(binary, parseOnly(t, line)...)
 			for variable, value := range all {
 				if v, ok := strings.CutPrefix(variable, "services."+name+".environment."); ok {
-					cmd.Env = append(cmd.Env, v+"="+value[0])
+					cmd.Env = append(cmd.Env, v+"="+os.Expand(value[0], func(string) string { return "secret" }))
 				}
 			}
 			if out, _ := cmd.CombinedOutput(); cmd.ProcessState.ExitCode() == 2 {
@@ -82,6 +82,9 @@ func TestComposeFilesExist(t *testing.T) {
 	for _, name := range names {
 		for _, volume := range all["services."+name+".volumes"] {
 			file, _, _ := strings.Cut(volume, ":")
+			if !strings.HasPrefix(file, ".") {
+				continue // a named volume
+			}
 			if i, err := os.Stat(file); err != nil || i.IsDir() {
 				t.Errorf("%s mounts %s: %v", name, file, err)
 			}
@@ -105,7 +108,11 @@ func TestPrometheusScrapesBothEdges(t *testing.T) {
 	for _, edge := range []string{"edge1", "edge2"} {
 		admin := edge + all["services."+edge+".environment.WEIR_ADMIN"][0]
 		token := all["services."+edge+".environment.WEIR_ADMIN_TOKEN"][0]
-		for _, want := range []string{`"` + admin + `"`, `credentials: "` + token + `"`} {
+		scraped := all["configs.admin-token.content"][0]
+		if !strings.HasPrefix(token, "${WEIR_ADMIN_TOKEN:?") || scraped != "${WEIR_ADMIN_TOKEN:?}" {
+			t.Errorf("%s and Prometheus do not take their token from one required variable: %s", edge, token)
+		}
+		for _, want := range []string{`"` + admin + `"`, "credentials_file: admin-token"} {
 			if !strings.Contains(string(text), want) {
 				t.Errorf("prometheus.yml has no %s", want)
 			}

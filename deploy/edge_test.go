@@ -74,7 +74,7 @@ func startEdge(t *testing.T, origin, notice, file string, more ...string) *edge 
 	t.Helper()
 	e := &edge{rtsp: proxytest.ClosedAddr(t), http: proxytest.ClosedAddr(t), admin: proxytest.ClosedAddr(t)}
 	flags := append(namedFlags(t, file), "-origin", origin, "-rtsp", e.rtsp, "-http", e.http, "-admin", e.admin,
-		"-drain.notice", notice, "-drain.timeout", "1h", "-admission.window", "1h")
+		"-drain.delay", notice, "-drain.timeout", "1h", "-admission.session-timeout", "1h")
 	e.Process = proxytest.Start(t, exec.Command(binary, append(flags, more...)...))
 	e.waitUntilReady(t)
 	return e

@@ -3,13 +3,16 @@
 package deploy
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"regexp"
+	"strconv"
 	"strings"
 	"testing"
+	"time"
 
-	"github.com/peterbourgon/ff/v3/ffyaml"
+	"go.yaml.in/yaml/v3"
 
 	"weir/proxy/proxytest"
 )
@@ -61,8 +64,9 @@ func TestCompose(t *testing.T) {
 		f(edge+".hostname", edge)
 		f(edge+".command", "-splitter.udp  -passthrough.udp ")
 		f(edge+".environment.WEIR_CLUSTER_JOIN", "edge1 edge2")
-		f(edge+".environment.WEIR_DRAIN_NOTICE", "5s")
+		f(edge+".environment.WEIR_DRAIN_DELAY", "5s")
 		f(edge+".environment.WEIR_DRAIN_TIMEOUT", "1m")
+		f(edge+".volumes", edge+"-state:/home/nonroot")
 		f(edge+".stop_grace_period", "70s")
 		if got["services."+edge+".environment.WEIR_ADMIN_TOKEN"] == nil {
 			t.Errorf("the admin API of %s listens beyond loopback without a token", edge)
@@ -74,7 +78,7 @@ func TestCompose(t *testing.T) {
 		f(agent+".command", "agent -rtsp 127.0.0.1:8554 -probe rtsp=describe:/live/clock -cluster.name "+origin)
 		f(agent+".environment.WEIR_CLUSTER_KEY_FILE", "/run/cluster.keys")
 	}
-	if key := got["configs.cluster-keys.content"]; len(key) != 1 || len(key[0]) != 44 {
+	if key := got["configs.cluster-keys.content"]; len(key) != 1 || !strings.HasPrefix(key[0], "${CLUSTER_KEY:?") {
 		t.Errorf("the key of the cluster: %q", key)
 	}
 	mount, _, _ := strings.Cut(got["services.origin1.volumes"][0], ":")
@@ -88,17 +92,31 @@ func TestCompose(t *testing.T) {
 // flattenYAML reads a YAML file into a map with dotted keys.
 func flattenYAML(t *testing.T, file string, into map[string][]string) {
 	t.Helper()
-	f, err := os.Open(file)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer f.Close()
-	err = ffyaml.Parser(f, func(name, value string) error {
-		into[name] = append(into[name], value)
-		return nil
-	})
-	if err != nil {
+	var document any
+	if err := yaml.Unmarshal(text, &document); err != nil {
 		t.Fatalf("%s: %v", file, err)
+	}
+	flatten("", document, into)
+}
+
+func flatten(key string, value any, into map[string][]string) {
+	switch value := value.(type) {
+	case map[string]any:
+		for name, child := range value {
+			flatten(strings.TrimPrefix(key+"."+name, "."), child, into)
+		}
+	case []any:
+		for _, child := range value {
+			flatten(key, child, into)
+		}
+	case nil:
+		into[key] = append(into[key], "")
+	default:
+		into[key] = append(into[key], fmt.Sprint(value))
 	}
 }
 
@@ -114,5 +132,35 @@ func TestHTTPChecksExcludeOverload(t *testing.T) {
 				t.Errorf("%s: %s", file, line)
 			}
 		}
+	}
+}
+
+// A run would depend on the phase of the checks, so this calculates the worst one.
+func TestHAProxyChecksOutlastNetworkBreak(t *testing.T) {
+	text, err := os.ReadFile("haproxy/haproxy.cfg")
+	if err != nil {
+		t.Fatal(err)
+	}
+	setting := func(name string) string {
+		return string(regexp.MustCompile(`(?m)^[^#\n]* ` + name + ` (\w+)`).FindSubmatch(text)[1])
+	}
+	duration := func(name string) time.Duration {
+		d, _ := time.ParseDuration(setting(name))
+		return d
+	}
+	fall, _ := strconv.Atoi(setting("fall"))
+	inter, fast, repeats := duration("inter"), duration("fastinter"), time.Duration(fall-1)
+	connect := min(inter, duration("timeout connect"))
+	const slack = 200 * time.Millisecond // of the kernel's timers
+	var lastSYN time.Duration
+	for 2*lastSYN+time.Second+slack < connect { // RFC 6298 §5.5
+		lastSYN = 2*lastSYN + time.Second
+	}
+	if survived := repeats*(connect+fast) + lastSYN; survived < 6*time.Second+slack {
+		t.Errorf("a break of %v takes an edge down", survived)
+	}
+	check := max(connect, duration("timeout check"))
+	if released := inter + check + repeats*(fast+check); released > 12*time.Second-slack {
+		t.Errorf("the viewers of a lost edge stay for %v", released)
 	}
 }

@@ -3,7 +3,10 @@
 package deploy
 
 import (
+	"bufio"
 	"encoding/json"
+	"fmt"
+	"net"
 	"net/http"
 	"os/exec"
 	"strings"
@@ -50,7 +53,7 @@ func TestHAProxyDisconnectsViewersOfFrozenEdge(t *testing.T) {
 }
 
 // twoChecks is the time in which HAProxy finds a closed port twice.
-const twoChecks = 3 * time.Second
+const twoChecks = 4 * time.Second
 
 func TestHAProxyKeepsViewersOfLiveEdge(t *testing.T) {
 	t.Parallel()
@@ -83,6 +86,33 @@ func TestHAProxyKeepsViewersOfLiveEdge(t *testing.T) {
 			}
 		})
 	}
+}
+
+// HAProxy ends a request whose header is incomplete after 10 s. A connection that has been idle for longer stays.
+func TestHAProxyKeepsIdleConnections(t *testing.T) {
+	t.Parallel()
+	s := startHAProxy(t, "0s")
+	dial := func() net.Conn {
+		c, err := net.Dial("tcp", s.http)
+		proxytest.Must(t, err)
+		t.Cleanup(func() { c.Close() })
+		return c
+	}
+	idle := dial()
+	responses := bufio.NewReader(idle)
+	exchange := func() {
+		fmt.Fprint(idle, "GET /missing HTTP/1.1\r\nHost: edge\r\n\r\n")
+		res, err := http.ReadResponse(responses, nil)
+		proxytest.Must(t, err)
+		proxytest.ReadAll(t, res.Body)
+	}
+	exchange()
+	unfinished := dial()
+	fmt.Fprint(unfinished, "GET /missing HTTP/1.1\r\n")
+	if text := proxytest.ReadAll(t, unfinished); !strings.Contains(text, " 408 ") {
+		t.Errorf("an unfinished request gets %q", text)
+	}
+	exchange()
 }
 
 // upgrade replaces the edge's process.

@@ -119,6 +119,7 @@ func TestAlerts(t *testing.T) {
 		proxytest.Must(t, os.WriteFile(filepath.Join(dir, name), text, 0o600))
 	}
 	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "tests.yml"), []byte(ruleTests), 0o600))
+	proxytest.Must(t, os.WriteFile(filepath.Join(dir, "admin-token"), []byte("secret"), 0o600))
 	for _, args := range [][]string{{"check", "config", "prometheus.yml"}, {"test", "rules", "tests.yml"}} {
 		cmd := exec.Command("promtool", args...)
 		cmd.Dir = dir

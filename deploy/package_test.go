@@ -85,6 +85,43 @@ func TestPackageOnDebian(t *testing.T) {
 	}
 }
 
+// An upgrade fails, and says why, until the configuration passes weir config -test in the service's environment.
+func TestPackageUpgradeChecksConfiguration(t *testing.T) {
+	needInstallFlag(t)
+	t.Parallel()
+	d := newDebianOverlay(t)
+	d.install(t, "v1.0")
+	rpmPost, err := os.ReadFile("package/rpm/post")
+	proxytest.Must(t, err)
+	configure := func(config, env string) {
+		d.run(t, "sh", "-c", `printf %s "$1" >`+shippedConfig+`; printf %s "$2" >/etc/weir/weir.env`, "sh", config, env)
+	}
+	upgrades := [][]string{
+		{"dpkg", "--install", "--no-triggers", "/root/weir.deb"}, {"sh", "-c", string(rpmPost), "post", "2"},
+	}
+	for _, c := range []struct{ config, env, want string }{
+		{"front.forwarded: 10.0.0.1", "", "line 1: front.forwarded has been renamed"},
+		{"", "WEIR_FRONT_FORWARDED=10.0.0.1", "WEIR_FRONT_FORWARDED has been renamed"},
+		{"", " WEIR_FRONT_FORWARDED = 10.0.0.1", "WEIR_FRONT_FORWARDED has been renamed"},
+	} {
+		configure(c.config, c.env)
+		for _, line := range upgrades {
+			out, err := d.command("root:root", line...).CombinedOutput()
+			if err == nil || !strings.Contains(string(out), c.want) {
+				t.Errorf("%s: %v, want a failure with %q in\n%s", line[0], err, c.want, out)
+			}
+		}
+	}
+
+	configure("expand: true\ntrusted-proxies: ${PROXY}\nadmin.token: ${TOKEN}\nhttps: :443\ntls.acme: a.example",
+		"# comment\n  TOKEN = a$(b;\nWEIR_ADMISSION_MAX_VIEWERS=\"5\" \r\nPROXY='10.0.0.1'")
+	d.run(t, "env", "-u", "HOME", "-u", "XDG_CACHE_HOME", "/usr/lib/weir/check-config", "nothing") // as from a timer
+	d.run(t, "dpkg", "--configure", "--no-triggers", "weir")
+	for _, line := range upgrades {
+		d.run(t, line...)
+	}
+}
+
 // An origin server gets the agent, as in the guide to installing. Its edge stays masked, also through an upgrade.
 func TestAgentPackageOnDebian(t *testing.T) {
 	needInstallFlag(t)

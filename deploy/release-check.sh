@@ -14,6 +14,8 @@ set -u
 cd "$(dirname "$0")/.."
 export CI=true GORACE=atexit_sleep_ms=0
 e2e=./cmd/weir/e2e logs=build/release-check
+# A part prints this before the reason why it could check nothing. That neither fails it nor counts as a pass.
+not_run='--- NOT RUN:'
 
 # A part's function gets the step as its argument.
 declare -A steps=(
@@ -182,6 +184,19 @@ part_soak() {
 		-dir "$PWD/$logs/soak-$1" "${flags[@]}"
 }
 
+# govulncheck exits with 3 for a finding. Without its database, it names the request that has failed.
+part_vuln() {
+	local report status=0
+	GOBIN=$PWD/build go install golang.org/x/vuln/cmd/govulncheck@v1.10.0
+	report=$(build/govulncheck ./... 2>&1) || status=$?
+	echo "$report"
+	if [ $status != 3 ] && grep -Eq 'fetching vulnerabilities|vuln\.go\.dev' <<<"$report"; then
+		echo "$not_run the vulnerability database is out of reach"
+		return 0
+	fi
+	return $status
+}
+
 part_webrtc() {
 	need firefox-esr coturn gstreamer1.0-nice gir1.2-gst-plugins-bad-1.0
 	go mod download -C $e2e/bench/testdata/wheppeer # the tests have no network
@@ -226,6 +241,8 @@ for part in $(steps_of ${@:-$parts}); do
 	(set -e; "part_${part%-*}" "${part#*-}") >"$log" 2>&1 </dev/null
 	if [ $? != 0 ] || grep -q -- '--- SKIP' "$log"; then
 		result=FAIL status=1 detail="  $log $(grep -m 1 -Eo -- '(FAIL|SKIP): \S+' "$log")"
+	elif grep -q -- "^$not_run" "$log"; then
+		result=- detail="  not run:$(sed -n "s/^$not_run//p" "$log")"
 	fi
 	printf '%-5s %-12s %-8s %5d s%s\n' $result "$part" "$commit" $SECONDS "$detail" | tee -a $logs/results
 done

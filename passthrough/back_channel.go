@@ -9,7 +9,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/sdp"
 	"weir/proxy/format/wire"
-	"weir/proxy/optional"
 	"weir/proxy/protocol/rtsp"
 )
 
@@ -65,8 +64,7 @@ func (c *viewerConn) checkBackChannel(tx *originTransaction, res *wire.Response)
 // canReplay reports whether tx can go back to the front, and so join a shared pull. Only the first request of a
 // connection can: a later one may answer the challenge of this origin connection.
 func (c *viewerConn) canReplay(tx *originTransaction) bool {
-	_, ok := c.rc.Conn.(optional.Replayer)
-	return ok && tx.number == 1 && !c.in.HasInput()
+	return c.rc.Replayer != nil && tx.number == 1 && !c.in.HasInput()
 }
 
 // describeWithoutBackChannel serves a DESCRIBE that has got no back channel.
@@ -80,7 +78,7 @@ func (c *viewerConn) describeWithoutBackChannel(ctx context.Context, tx *originT
 	c.mu.Lock()
 	c.queue = nil
 	c.mu.Unlock()
-	c.rc.Conn.(optional.Replayer).Replay(&first)
+	c.rc.Replayer.Replay(&first)
 	return errReplayed
 }
 

@@ -25,7 +25,7 @@ func BenchmarkRelayMedia(b *testing.B) {
 	})
 	for _, interval := range []time.Duration{0, 40 * time.Millisecond} {
 		o := testOptions
-		o.Beat, o.Lag = interval, time.Minute
+		o.FlushInterval, o.WriteTimeout = interval, time.Minute
 		run := func(b *testing.B, transport func() (io.Reader, string)) {
 			f := newScriptedOrigin(b)
 			e := newEdge(b, o, f.url())

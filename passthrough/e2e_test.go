@@ -187,7 +187,7 @@ func TestFailoverBlackholeWithBalancer(t *testing.T) {
 	one, two, three := newScriptedOrigin(t), newScriptedOrigin(t), newScriptedOrigin(t)
 	b := balancer(t, roundRobin, "-origin.timeout", "1s", "-origin", one.url(), "-origin", two.url(),
 		"-origin", three.url())
-	dial := b.Dial
+	dial := new(net.Dialer).DialContext
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == two.addr {
 			<-ctx.Done()

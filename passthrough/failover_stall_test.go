@@ -43,7 +43,8 @@ func withMemEdge(t testing.TB, st *memUpstream, do func(h *memEdge)) {
 		env.Upstream = st.wrap(st)
 	}
 	var err error
-	if h.relay, err = New(Options{Timeout: 10 * time.Second, Lag: cmp.Or(st.lag, 10*time.Second)}, env); err != nil {
+	o := Options{Timeout: 10 * time.Second, WriteTimeout: cmp.Or(st.lag, 10*time.Second)}
+	if h.relay, err = New(o, builtinEnv(env)); err != nil {
 		t.Fatal(err)
 	}
 	stop := proxytest.Background(t, h.relay.Run)

@@ -18,11 +18,13 @@ import (
 	"weir/proxy/server/front"
 	"weir/proxy/server/origintest"
 	"weir/proxy/sys/udp"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 )
 
 // testOptions has timeouts that a slow machine cannot exceed.
 var testOptions = Options{
-	UDP: "22000-22999", Timeout: proxytest.Timeout, Beat: 5 * time.Millisecond, Lag: proxytest.Timeout,
+	UDP: "22000-22999", Timeout: proxytest.Timeout, FlushInterval: 5 * time.Millisecond, WriteTimeout: proxytest.Timeout,
 }
 
 // An edge is a relay behind a real listener. At the end of the test it is drained and checked for leaked sessions,
@@ -62,7 +64,7 @@ func edgeWithUpstream(t testing.TB, o Options, listen string, up proxy.Upstream)
 	env := proxytest.Env(t)
 	env.Gate, env.Upstream = e.gate, up
 	var err error
-	if e.relay, err = New(o, env); err != nil {
+	if e.relay, err = New(o, builtinEnv(env)); err != nil {
 		t.Fatal(err)
 	}
 	const long = proxytest.Timeout // the default limits are tested with a fake clock
@@ -154,3 +156,12 @@ func balancer(t testing.TB, args ...string) *origin.Balancer {
 }
 
 func status(b *origin.Balancer) []origin.OriginStatus { return b.Status().(origin.Status).Origins }
+
+// builtinEnv completes env. Like the balancer, a fake upstream may be the origins too.
+func builtinEnv(env proxy.Env) builtin.Env {
+	if b, ok := env.Upstream.(*origin.Balancer); ok {
+		return builtin.Env{Env: env, Origins: b, Uplink: b.Uplink()}
+	}
+	origins, _ := env.Upstream.(proxy.Origins)
+	return builtin.Env{Env: env, Origins: cmp.Or[proxy.Origins](origins, proxy.NoOrigins{}), Uplink: uplink.New()}
+}

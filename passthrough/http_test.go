@@ -25,7 +25,7 @@ func TestRelayHTTP(t *testing.T) {
 					Body: io.NopCloser(strings.NewReader("hello")), Request: req,
 				}, nil
 			}}
-		r, err := New(Options{Timeout: time.Second, Lag: 10 * time.Second}, env)
+		r, err := New(Options{Timeout: time.Second, WriteTimeout: 10 * time.Second}, builtinEnv(env))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -13,12 +13,12 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// A viewer that stops reading is disconnected after Options.Lag, and its slot is freed. Until then the origin gets
-// backpressure, so only the socket buffers fill up.
+// A viewer that stops reading is disconnected after Options.WriteTimeout, and its slot is freed. Until then the origin
+// gets backpressure, so only the socket buffers fill up.
 func TestStalledViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	o := testOptions
-	o.Lag = time.Second
+	o.WriteTimeout = time.Second
 	f := newScriptedOrigin(t)
 	e := newEdge(t, o, f.url())
 	_, l := playOneTrack(e, f, "/cam", overTCP)
@@ -27,7 +27,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 	last := time.Now()
 	for err := error(nil); err == nil; sent += len(frame) {
 		_, err = l.c.Write(frame)
-		if longest < o.Lag/5 { // any later blocking is a pause of the machine during the teardown
+		if longest < o.WriteTimeout/5 { // any later blocking is a pause of the machine during the teardown
 			held = sent
 		}
 		now := time.Now()
@@ -36,7 +36,7 @@ func TestStalledViewerIsClosed(t *testing.T) {
 			t.Error("the origin's connection is not closed")
 		}
 	}
-	if longest < o.Lag/5 { // a low threshold, because filling the sockets takes long on a busy machine
+	if longest < o.WriteTimeout/5 { // a low threshold, because filling the sockets takes long on a busy machine
 		t.Errorf("the origin is held back for %v only", longest)
 	}
 	if held > 64<<20 {
@@ -108,7 +108,7 @@ func TestRelayStops(t *testing.T) {
 	f := newScriptedOrigin(t)
 	env := proxytest.Env(t)
 	env.Upstream = balancer(t, "-origin", f.url())
-	r, err := New(o, env)
+	r, err := New(o, builtinEnv(env))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func TestMediaUnchanged(t *testing.T) {
 	for _, interval := range []time.Duration{0, 5 * time.Millisecond, 40 * time.Millisecond} {
 		t.Run(interval.String(), func(t *testing.T) {
 			o := testOptions
-			o.Beat = interval
+			o.FlushInterval = interval
 			f := newScriptedOrigin(t)
 			p, l := playOneTrack(newEdge(t, o, f.url()), f, "/cam", overTCP)
 			r := rand.New(rand.NewPCG(1, uint64(interval)))

@@ -27,7 +27,7 @@ type memUpstream struct {
 	gone    bool          // Gone reports unhealthy origins as dead
 	offer   string        // the viewer's Transport header; empty means overTCP
 	header  []string      // extra request headers, as alternating names and values
-	lag     time.Duration // Options.Lag; 0 means 10 s
+	lag     time.Duration // Options.WriteTimeout; 0 means 10 s
 	work    sync.WaitGroup
 	wrap    func(proxy.Upstream) proxy.Upstream // optional decorator
 	log     *zap.Logger                         // optional; replaces the observed log
@@ -135,7 +135,7 @@ func (st *memUpstream) link(a *memOrigin) *proxy.Link {
 }
 
 // RoundTrip implements [proxy.Upstream].
-func (st *memUpstream) RoundTrip(*http.Request) (*http.Response, error) {
+func (st *memUpstream) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 

@@ -18,7 +18,7 @@ func TestRelayOptions(t *testing.T) {
 		if err := fs.Parse(strings.Fields(args)); err != nil {
 			t.Fatal(err)
 		}
-		_, err := build(proxytest.Env(t))
+		_, err := build(builtinEnv(proxytest.Env(t)))
 		if (err == nil) != (len(want) == 0) {
 			t.Errorf("%s: %v", args, err)
 			return
@@ -30,12 +30,13 @@ func TestRelayOptions(t *testing.T) {
 		}
 	}
 	f("")
-	f("-passthrough.udp= -passthrough.beat=0 -passthrough.timeout=100ms -passthrough.lag=100ms")
+	f("-passthrough.udp= -passthrough.flush-interval=0 -passthrough.timeout=100ms -passthrough.write-timeout=100ms")
 	f("-passthrough.udp=20000", "-passthrough.udp")
 	f("-passthrough.udp=5-5", "-passthrough.udp")
 	f("-passthrough.udp=20000-70000", "-passthrough.udp")
-	f("-passthrough.udp=0-10 -passthrough.beat=2s", "-passthrough.udp", "-passthrough.flush-interval")
-	f("-passthrough.beat=-1ms -passthrough.lag=1ms -passthrough.timeout=0", "-passthrough.flush-interval",
+	f("-passthrough.udp=0-10 -passthrough.flush-interval=2s", "-passthrough.udp", "-passthrough.flush-interval")
+	f("-passthrough.flush-interval=-1ms -passthrough.write-timeout=1ms -passthrough.timeout=0",
+		"-passthrough.flush-interval",
 		"-passthrough.write-timeout", "-passthrough.timeout")
 }
 
@@ -47,7 +48,7 @@ func TestRelayReady(t *testing.T) {
 	}
 	env := proxytest.Env(t)
 	env.Upstream = readyUpstream{err: proxy.DegradedError("one is down")}
-	r, err := New(testOptions, env)
+	r, err := New(testOptions, builtinEnv(env))
 	if err != nil {
 		t.Fatal(err)
 	}

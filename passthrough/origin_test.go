@@ -155,7 +155,7 @@ func TestOriginFailureStatus(t *testing.T) {
 // If the only origin dies during a session, the viewer is disconnected immediately.
 func TestRelayOriginDies(t *testing.T) {
 	o := testOptions
-	o.Beat = 40 * time.Millisecond
+	o.FlushInterval = 40 * time.Millisecond
 	live := testOrigin(t, "", "")
 	e := newEdge(t, o, live.URL())
 	p := e.dial("/live/clock").Watch()

@@ -23,7 +23,7 @@ type panicUpstream struct {
 }
 
 func (u *panicUpstream) wrap(up proxy.Upstream) proxy.Upstream {
-	u.Upstream, u.Origins = up, proxy.OriginsOf(up)
+	u.Upstream, u.Origins = up, up.(proxy.Origins)
 	return u
 }
 

@@ -31,8 +31,8 @@ func TestRandomTraffic(t *testing.T) {
 			Conn: c, URL: &url.URL{Scheme: "rtsp", Host: f.addr, Path: w.Path}, Origin: f.addr, Fail: func(error) {},
 		}, nil
 	}}
-	e := edgeWithUpstream(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, Beat: time.Millisecond,
-		Lag: 200 * time.Millisecond}, "", up)
+	e := edgeWithUpstream(t, Options{UDP: "23000-23999", Timeout: 100 * time.Millisecond, FlushInterval: time.Millisecond,
+		WriteTimeout: 200 * time.Millisecond}, "", up)
 	go func() {
 		for c := range f.links {
 			go (&chaosPeer{t: t, c: c, r: rand.New(rand.NewPCG(3, rand.Uint64()))}).runOrigin()

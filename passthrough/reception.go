@@ -5,7 +5,6 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 )
 
 const (
@@ -22,7 +21,7 @@ func (t *track) measure(uc *upstreamConn, isResumed bool) {
 	s, isLive := t.session, !uc.currentSDP().IsVOD()
 	blockTime := time.Duration(t.conn.blockTime.Load())
 	if isLive && blockTime-t.blockTime > t.last.at.Sub(t.measuredAt)/4*3 {
-		optional.RecordLag(s.usage.ticket)
+		s.usage.ticket.RecordLag()
 	}
 	t.measuredAt, t.blockTime = t.last.at, blockTime
 	s.mu.Lock()

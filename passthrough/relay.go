@@ -1,5 +1,5 @@
-// Package passthrough implements the passthrough mode, which proxies requests that only an origin can serve. It relays RTSP
-// message by message, and HTTP through proxy/protocol/forward.
+// Package passthrough implements the passthrough mode, which proxies requests that only an origin can serve. It relays
+// RTSP message by message, and HTTP through proxy/protocol/forward.
 //
 // Each viewerConn has its own upstreamConn, because authentication, message order and interleaved data are specific to
 // a connection. An originTransaction is one request and its response (transaction.go); both are rewritten on the way
@@ -50,12 +50,12 @@ type Options struct {
 	UDP string // default 20000-20999
 	// Timeout limits the wait for each response from an origin.
 	Timeout time.Duration // default 10s
-	// Beat is the interval at which media is forwarded to TCP viewers, on a schedule shared by all sessions. Batching
-	// saves wake-ups, which dominate the CPU cost, and adds half the interval in average latency. Zero forwards each
-	// packet immediately, at several times the cost.
-	Beat time.Duration // default 40ms, one frame at 25 fps
-	// Lag is the write timeout: a viewer that accepts no data for this long is disconnected.
-	Lag time.Duration // default 30s
+	// FlushInterval is the interval at which media is forwarded to TCP viewers, on a schedule shared by all sessions.
+	// Batching saves wake-ups, which dominate the CPU cost, and adds half the interval in average latency. Zero forwards
+	// each packet immediately, at several times the cost.
+	FlushInterval time.Duration // default 40ms, one frame at 25 fps
+	// WriteTimeout is how long a viewer may accept no data before it is disconnected.
+	WriteTimeout time.Duration // default 30s
 	// Failover selects the kinds of session that fail over to another origin.
 	Failover failover.Kinds // default live,vod,http
 	// Strict allows failover only to origins whose SDP has the same parameter sets.
@@ -64,14 +64,8 @@ type Options struct {
 	isDefaultTimeout bool // see forward.LastResortTimeout
 }
 
-// Flags registers the relay's flags in fs and returns its constructor. It is the mode's proxy.ModeRegistrar.
-func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
-	build := BuiltinFlags(fs)
-	return func(env proxy.Env) (proxy.Mode, error) { return build(builtin.Unwrap(env)) }
-}
-
-// BuiltinFlags is Flags for an edge that passes all dependencies explicitly.
-func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
+// Flags registers the relay's flags in fs and returns its constructor.
+func Flags(fs *flag.FlagSet) builtin.Builder {
 	o := &Options{}
 	fs.StringVar(&o.UDP, "passthrough.udp", "20000-20999",
 		"UDP port `range` for relayed RTSP viewers, two ports per track and session. When it is exhausted or "+
@@ -79,10 +73,10 @@ func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
 	fs.DurationVar(&o.Timeout, "passthrough.timeout", 10*time.Second,
 		"timeout for each response from an origin. Uploads and blocking playlist reloads get three times as "+
 			"long. Unless this flag is set, an HTTP request that no other origin could answer gets 60s")
-	fs.DurationVar(&o.Beat, "passthrough.beat", 40*time.Millisecond,
+	fs.DurationVar(&o.FlushInterval, "passthrough.flush-interval", 40*time.Millisecond,
 		"interval at which relayed media is batched for TCP viewers. 0 forwards each packet at once, with less "+
 			"latency but several times the CPU")
-	fs.DurationVar(&o.Lag, "passthrough.lag", 30*time.Second,
+	fs.DurationVar(&o.WriteTimeout, "passthrough.write-timeout", 30*time.Second,
 		"write timeout: a viewer that accepts no data for this long is disconnected")
 	return func(env builtin.Env) (proxy.Mode, error) {
 		if env.Dry {
@@ -90,7 +84,7 @@ func BuiltinFlags(fs *flag.FlagSet) builtin.Builder {
 		}
 		o.Failover, o.Strict = failover.FromFlags(fs) // registered by package origin
 		o.isDefaultTimeout = !proxy.IsFlagSet(fs, "passthrough.timeout")
-		return newRelay(*o, env)
+		return New(*o, env)
 	}
 }
 
@@ -100,13 +94,13 @@ func (o *Options) Validate() error {
 	if _, _, err := o.ports(); err != nil {
 		errs = append(errs, err)
 	}
-	for name, d := range map[string]time.Duration{"timeout": o.Timeout, "write-timeout": o.Lag} {
+	for name, d := range map[string]time.Duration{"timeout": o.Timeout, "write-timeout": o.WriteTimeout} {
 		if d < 100*time.Millisecond {
 			errs = append(errs, fmt.Errorf("-passthrough.%s %v: must be 100ms or more", name, d))
 		}
 	}
-	if o.Beat < 0 || o.Beat > time.Second {
-		errs = append(errs, fmt.Errorf("-passthrough.flush-interval %v: must be 0 to 1s", o.Beat))
+	if o.FlushInterval < 0 || o.FlushInterval > time.Second {
+		errs = append(errs, fmt.Errorf("-passthrough.flush-interval %v: must be 0 to 1s", o.FlushInterval))
 	}
 	return errors.Join(errs...)
 }
@@ -167,9 +161,7 @@ var (
 )
 
 // New validates the options and returns a Relay. UDP ports are bound later, per session.
-func New(o Options, env proxy.Env) (*Relay, error) { return newRelay(o, builtin.Unwrap(env)) }
-
-func newRelay(o Options, env builtin.Env) (*Relay, error) {
+func New(o Options, env builtin.Env) (*Relay, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err
 	}
@@ -181,7 +173,7 @@ func newRelay(o Options, env builtin.Env) (*Relay, error) {
 	r.readBuffers.New = newReadBuffer
 	r.migrations.byOrigin = map[string]*originSemaphore{}
 	r.Forward = forward.New(forward.Options{
-		Upstream: env.Upstream, ID: newViaID(), Lag: o.Lag, Timeout: o.Timeout, Log: r.log,
+		Upstream: env.Upstream, ID: newViaID(), Lag: o.WriteTimeout, Timeout: o.Timeout, Log: r.log,
 		IsDefaultTimeout: o.isDefaultTimeout,
 	})
 	if lo, hi, _ := o.ports(); hi > 0 {
@@ -330,7 +322,7 @@ func (r *Relay) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	defer ticket.Close()
-	proxy.CountDelivery(ticket, proxy.Relayed)
+	ticket.CountDelivery(proxy.Relayed)
 	r.Forward.Serve(w, req, ticket)
 }
 

@@ -105,7 +105,7 @@ func (c *viewerConn) newUpstream(link *proxy.Link, nc net.Conn, request string, 
 	uc := &upstreamConn{relay: c.relay, viewer: c, link: link, nc: nc, stall: rtp.StallDetector{Paced: true},
 		urls: newURLMapper(request, c.rc.Viewer.Path, u), requestURL: request,
 		log:    c.log.With(zap.String("origin", link.Origin)),
-		reader: newBatchReader(nc, c.relay.opts.Beat, c.relay.epoch),
+		reader: newBatchReader(nc, c.relay.opts.FlushInterval, c.relay.epoch),
 		failed: make(chan struct{}), done: make(chan struct{}),
 		sessions: map[string]*session{}, migrationState: migrationState{wake: make(chan struct{}, 1)}}
 	if user := link.URL.User; user != nil {

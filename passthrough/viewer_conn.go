@@ -353,8 +353,8 @@ func (c *viewerConn) writeResponse(b []byte) {
 	c.write(b)
 }
 
-// write sends b to the viewer. Concurrent calls do not interleave. A viewer that accepts no data for Options.Lag is
-// disconnected.
+// write sends b to the viewer. Concurrent calls do not interleave. A viewer that accepts no data for
+// Options.WriteTimeout is disconnected.
 func (c *viewerConn) write(b []byte) {
 	if len(b) == 0 || c.closed.Load() {
 		return
@@ -382,10 +382,10 @@ func (c *viewerConn) isBackpressured() bool {
 	return c.writing.Load() > 0 || time.Since(c.lastBlocked.Load()) < c.relay.opts.Timeout
 }
 
-// extendDeadline makes sure that at least 3/4 of Options.Lag remains until the write deadline. Setting a deadline for
-// every write would cost as much as forwarding a frame.
+// extendDeadline makes sure that at least 3/4 of Options.WriteTimeout remains until the write deadline. Setting a
+// deadline for every write would cost as much as forwarding a frame.
 func (c *viewerConn) extendDeadline(now time.Time) {
-	lag := c.relay.opts.Lag
+	lag := c.relay.opts.WriteTimeout
 	if c.writeDeadline.Load().Sub(now) > lag*3/4 {
 		return
 	}

@@ -22,7 +22,7 @@ func TestResponsesKeepOrder(t *testing.T) {
 		near, addrs := net.Pipe()
 		defer addrs.Close()
 		v := &proxy.Viewer{Addr: netip.MustParseAddrPort("192.0.2.1:5000")}
-		r := &Relay{opts: Options{Lag: time.Minute}, log: zap.NewNop()}
+		r := &Relay{opts: Options{WriteTimeout: time.Minute}, log: zap.NewNop()}
 		c := newViewerConn(r, proxy.NewRTSPConn(near, &wire.Request{}, v, nil, nil), func() {})
 		var all []*originTransaction
 		for range 3 {

@@ -3,12 +3,13 @@ package proxy
 import (
 	"cmp"
 	"context"
+	"net/http"
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"weir/proxy/format/wire"
-	"weir/proxy/optional"
 )
 
 // An Admitter performs admission control: it decides which clients may watch which streams, within which limits. It is
@@ -26,11 +27,8 @@ type Admitter interface {
 	// Offend reports that another component has refused a request from the address. Too many such reports may get the
 	// address banned. Offend never blocks.
 	Offend(netip.Addr, Reason)
-}
-
-// A PathAuthorizer is an Admitter that can filter listings of streams. It reports whether a viewer that has passed
-// Check for one path may also see another. It does no I/O, and returns false if the answer would need any.
-type PathAuthorizer interface {
+	// May reports whether a viewer that has passed Check for one path may also see another, as in a list of streams. It
+	// does no I/O, and returns false if the answer would need any.
 	May(v *Viewer, path string) bool
 }
 
@@ -41,6 +39,13 @@ type Ticket interface {
 	Sent(n int)            // counts n bytes sent to the viewer
 	Failed()               // before Close: the HTTP response was an error or a snapshot, and counts as no viewing
 	Close()                // releases the slot; call it once per Admit
+
+	// CountDelivery counts a response toward the figures of the viewer's stream.
+	CountDelivery(Delivery)
+	// CountCached counts bytes that the cache has sent to the viewer, and bytes that it has fetched for them.
+	CountCached(sent, filled int64)
+	// RecordLag records that the viewer has skipped media to catch up. It does not block.
+	RecordLag()
 }
 
 // A Delivery says how a response of an HTTP origin has reached a viewer.
@@ -53,15 +58,8 @@ const (
 	CacheHit
 )
 
-// CountDelivery counts a response toward the figures of a ticket's stream, if the Admitter keeps any.
-func CountDelivery(t Ticket, d Delivery) {
-	if counter, ok := t.(optional.DeliveryCounter[Delivery]); ok {
-		counter.CountDelivery(d)
-	}
-}
-
 // A Viewer describes a client and its request. Package front fills it in. Admitter.Check then adds the results of
-// authorization, and removes the parameters that it used from Query. After that the Viewer is not modified.
+// authorization, and removes the parameters that it used from Query. After that, only IsTrial and IsTentative change.
 type Viewer struct {
 	Addr        netip.AddrPort
 	Protocol    string       // "http", or a protocol with sessions: "rtsp", or a ListenerSpec.Protocol
@@ -74,6 +72,9 @@ type Viewer struct {
 	Path        string       // canonical; see CleanPath
 	Otherwise   *netip.Addr  // alternative address if proxy headers disagree; both must pass the address lists
 	Forwarded   ForwardedURL // the URL at a trusted reverse proxy; see PublicURL
+
+	// FallbackFor is the path that the client has requested, if Path and Target are those of its fallback page.
+	FallbackFor string
 
 	Method        string
 	Host          string // the host in the request, with any port; empty if it names none
@@ -89,7 +90,11 @@ type Viewer struct {
 	Subject string               // the authenticated identity; empty if anonymous
 	Class   string               // priority class, which sets the usable share of the limits; empty is the lowest
 	Taken   *ConsumedCredentials // credentials that must not be forwarded; nil if none
-	Grant   any                  // private data of the Admitter; may be nil
+	Grant   Grant                // nil without credentials
+
+	Approval *Approval // nil unless a forward auth service has sent one with headers
+
+	MayNotPublish bool // its address is not in -admission.publish-from
 
 	Recorded bool // restricted to recordings; enforced by the modes for RTSP, and by the Admitter for HTTP
 	CanWrite bool // has authenticated and may publish at Path, so its writes get the edge's credentials for an origin
@@ -97,12 +102,15 @@ type Viewer struct {
 	// Protected reports that another client may be refused the same URL: access depended on a header, a cookie, a
 	// client certificate or the client's address. Shared caches must then not store the response.
 	Protected bool
+	// Expires is when the token that has admitted the viewer expires, or zero. Shared caches must not keep a response
+	// longer.
+	Expires time.Time
 
 	// StreamOnly reports that the viewer's credentials allow access to the stream Route.Stream, but not to a file at
 	// Path.
 	StreamOnly bool
 
-	// Route is the stream that an HTTP request reads. Check sets it if the handler is a Resolver.
+	// Route is the stream that an HTTP request reads. Check sets it if the edge has a Resolver.
 	Route Route
 	// FlatStream is set by Check if the file at Path is in a folder with the rule option flat. Credentials for that
 	// stream then cover the file.
@@ -110,15 +118,62 @@ type Viewer struct {
 	// StreamCheck is set if the viewer's credentials allow access to a file at Path, but may not allow the stream
 	// Route.Stream. The handler must call it, and serve the stream only if it succeeds.
 	StreamCheck StreamChecker
+	// EndlessCheck, if Check has set it, must succeed before the viewer gets a response without a length.
+	EndlessCheck StreamChecker
 	// Ladder is set by Check if the stream is a ladder or a member of one.
 	Ladder *LadderGroup
 
 	// CanRedirect reports that the request may be redirected to another edge.
 	CanRedirect bool
-	// HasStreamToken reports that a redirect would carry a user's token for one stream, which older edges refuse.
-	HasStreamToken bool
 	// Site is the Origin header of such a request.
 	Site string
+
+	// IsTrial is set during AdmitFast, whose refusals are not sent to the client. Such a refusal must not be counted,
+	// because Admit is called again for the same request on the regular path.
+	IsTrial bool
+	// IsTentative marks a request for a stream that may just be for a file which an HTTP origin lacks. Unlike other
+	// viewers, it does not wait for a silent RTMP origin to get the stream. A feed that it starts bypasses the owner of
+	// the path, which could not report the silence.
+	IsTentative bool
+}
+
+// A Grant holds the permissions that a viewer's credentials give.
+type Grant interface {
+	// ViewerLimit returns how many viewers may use the credentials at once; 0 means any number.
+	ViewerLimit() int
+	// IsLiveOnly reports whether the grant excludes time-shift.
+	IsLiveOnly() bool
+	// CheckLiveOnly returns a *Refusal if it does, and the path, route or query of v asks for the past.
+	CheckLiveOnly(v *Viewer) error
+	// IsPerRequest reports whether the grant is a forward auth service's verdict on one request.
+	IsPerRequest() bool
+	// URLToken returns a token that gives other URLs the same grant, or "".
+	URLToken() string
+}
+
+// HasRequestGrant reports whether access may rest on any header of this request, so that not even a lower tier may
+// share the response.
+func (v *Viewer) HasRequestGrant() bool { return v.Grant != nil && v.Grant.IsPerRequest() }
+
+// A HeaderCloner is the Request of an HTTP Viewer during Admitter.Check. Clone returns a copy of the request's header,
+// without Host.
+type HeaderCloner interface{ Clone() http.Header }
+
+// An Approval has what the front applies of a forward auth service's approval.
+type Approval struct {
+	Cookies []string // Set-Cookie values for this viewer's response; never log them
+	Headers []string // names of the service's own headers, which the viewer must not set for the origin
+}
+
+// EscapedPath returns the path of Target.
+func (v *Viewer) EscapedPath() string {
+	escaped, _, _ := strings.Cut(v.Target, "?")
+	if strings.HasPrefix(escaped, "/") {
+		return escaped
+	}
+	_, hostAndPath, _ := strings.Cut(escaped, "://") // the absolute form
+	_, escaped, _ = strings.Cut(hostAndPath, "/")
+	return "/" + escaped
 }
 
 // ForRequest returns a Viewer for another RTSP request of the same client, which must pass Check again. Its errors are
@@ -246,15 +301,20 @@ type admitAll struct{}
 
 func (admitAll) Accept(netip.Addr) (func(), error)              { return func() {}, nil }
 func (admitAll) Check(context.Context, *Viewer) error           { return nil }
-func (admitAll) Admit(context.Context, *Viewer) (Ticket, error) { return noopTicket{}, nil }
+func (admitAll) Admit(context.Context, *Viewer) (Ticket, error) { return NoSlot{}, nil }
 func (admitAll) Offend(netip.Addr, Reason)                      {}
+func (admitAll) May(*Viewer, string) bool                       { return true }
 
-type noopTicket struct{}
+// NoSlot is the Ticket of a request that takes no slot.
+type NoSlot struct{}
 
-func (noopTicket) Declare(BitRate) error { return nil }
-func (noopTicket) Sent(int)              {}
-func (noopTicket) Failed()               {}
-func (noopTicket) Close()                {}
+func (NoSlot) Declare(BitRate) error  { return nil }
+func (NoSlot) Sent(int)               {}
+func (NoSlot) Failed()                {}
+func (NoSlot) Close()                 {}
+func (NoSlot) CountDelivery(Delivery) {}
+func (NoSlot) CountCached(_, _ int64) {}
+func (NoSlot) RecordLag()             {}
 
 type viewerKey struct{}
 

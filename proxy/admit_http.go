@@ -26,18 +26,11 @@ func AdmitHTTP(g Admitter, w http.ResponseWriter, r *http.Request) (t Ticket, re
 // last so long that the Admitter must be able to end it. If admission fails, AdmitFast writes nothing: the request then
 // goes through net/http, where AdmitHTTP sends the error.
 func AdmitFast(g Admitter, p *FastRequest, isLongLived bool) (Ticket, error) {
-	ctx := trialContext
+	ctx := context.Background()
 	if isLongLived && p.Served != nil {
 		ctx = WithStopper(ctx, p.Served)
 	}
+	p.Viewer.IsTrial = true
+	defer func() { p.Viewer.IsTrial = false }()
 	return g.Admit(ctx, p.Viewer)
 }
-
-// trialAdmitKey is the context key that IsTrialAdmit checks.
-type trialAdmitKey struct{}
-
-var trialContext = context.WithValue(context.Background(), trialAdmitKey{}, true)
-
-// IsTrialAdmit reports whether ctx comes from AdmitFast, whose refusals are not sent to the client. Such a refusal must
-// not be counted, because Admit is called again for the same request on the regular path.
-func IsTrialAdmit(ctx context.Context) bool { return ctx.Value(trialAdmitKey{}) != nil }

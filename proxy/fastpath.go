@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"io"
 	"net"
 	"net/url"
 	"strings"
@@ -17,14 +18,6 @@ type FastHandler interface {
 	Hit(*FastRequest) *FastResponse
 }
 
-// An ExtendedFastHandler is a FastHandler that also gets the requests with IsExtended set.
-type ExtendedFastHandler interface {
-	FastHandler
-	// ExtendedHandler returns the receiver. A type that embeds the handler inherits this method, but is not its result,
-	// and so gets no extended requests.
-	ExtendedHandler() FastHandler
-}
-
 // A FastRequest is a GET or HEAD on a keep-alive connection, without a body, Expect or Upgrade. Unless
 // IsExtended is set, a cache can serve it with a stored response as is: it has no conditions, range, cache directives,
 // Via or TE.
@@ -38,6 +31,7 @@ type FastRequest struct {
 	Served Stopper // ends a long-lived response; nil if that is not possible
 
 	AcceptEncoding, Origin, Referer string // the values of these headers
+	CustomHeaders                   uint64 // see httprule.CustomHeaders
 
 	// IsExtended means that the request may have the fields below, "TE: trailers", or a Via header that names no Weir.
 	IsExtended bool
@@ -50,20 +44,16 @@ type FastRequest struct {
 	// Content-Encoding, and at most this many bytes of body. It may have Wait only with CanDefer.
 	RewriteLimit int64
 
-	// CanDefer allows the response to have Deferred set. Only an ExtendedFastHandler sees it.
+	// CanDefer allows the response to have Deferred set.
 	CanDefer bool
+	// MayBeStream says that the splitter may have a stream at the URL. The response must then not wait for an origin.
+	MayBeStream bool
+	// CanSendFile allows the response to have File set.
+	CanSendFile bool
 }
 
-// OfferTo returns the result of h.Hit, or nil if the request is extended and h does not accept such requests.
-func (r *FastRequest) OfferTo(h FastHandler) *FastResponse {
-	if extended, ok := h.(ExtendedFastHandler); !ok || extended.ExtendedHandler() != h {
-		if r.IsExtended {
-			return nil
-		}
-		r.CanDefer = false
-	}
-	return h.Hit(r)
-}
+// OfferTo passes the request on to h.
+func (r *FastRequest) OfferTo(h FastHandler) *FastResponse { return h.Hit(r) }
 
 // RawPath returns the equivalent of URL.RawPath. It is rarely needed, and so is computed on demand.
 func (r *FastRequest) RawPath() string {
@@ -82,6 +72,10 @@ type FastResponse struct {
 	Body   net.Buffers   // Content-Length bytes; empty for HEAD
 	Done   func(n int64) // reports n body bytes sent; Header and Body may then be reused
 
+	// File, if not nil, has the body instead of Body. It reads from an [os.File], which Done closes. Since a disk may
+	// block, only Wait sets it.
+	File *io.LimitedReader
+
 	Refusal *Refusal // set if the response is one
 
 	// ZeroCopy promises that the pages of Body are never written again, not even after Done. The kernel may then send
@@ -92,8 +86,6 @@ type FastResponse struct {
 	IsShared bool
 	// WriteTimeout, if not 0, is how long an HTTP/2 client may take for each MiB of the body.
 	WriteTimeout time.Duration
-	// Deprecated: IsPopular has no effect.
-	IsPopular bool
 
 	// Wait, if not nil, blocks until Header and Body are set or soon after ctx is done. It serves responses that are
 	// about to become available, such as the next LL-HLS part.

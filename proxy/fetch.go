@@ -13,10 +13,8 @@ import (
 // Fetch returns a RoundTripper that calls h in process, bypassing the listeners and admission control, so that a
 // component can read through the cache like a viewer. The response body is streamed. Closing it or canceling the
 // request cancels the handler's context and fails its writes. Each request runs h on its own goroutine.
-func Fetch(h Handler) http.RoundTripper { return FetchWithLog(h, nil) }
-
-// FetchWithLog is like Fetch, and logs panics of h to log.
-func FetchWithLog(h Handler, log *zap.Logger) http.RoundTripper { return handlerTransport{h, log} }
+// Its panics go to log, which may be nil.
+func Fetch(h Handler, log *zap.Logger) http.RoundTripper { return handlerTransport{h, log} }
 
 // handlerTransport sends HTTP requests to a Handler in this process.
 type handlerTransport struct {

@@ -29,7 +29,7 @@ func fetch(
 	if err != nil {
 		t.Fatal(err)
 	}
-	return proxy.Fetch(handler{h}).RoundTrip(req)
+	return proxy.Fetch(handler{h}, nil).RoundTrip(req)
 }
 
 func get(t *testing.T, h http.HandlerFunc) *http.Response {
@@ -202,7 +202,7 @@ func TestFetchRequestBody(t *testing.T) {
 
 func TestFetchLogsPanicButNotAbort(t *testing.T) {
 	roundTrip := func(log *zap.Logger, h http.HandlerFunc) {
-		res, err := proxy.FetchWithLog(handler{h}, log).RoundTrip(httptest.NewRequest("GET", "/x", nil))
+		res, err := proxy.Fetch(handler{h}, log).RoundTrip(httptest.NewRequest("GET", "/x", nil))
 		proxytest.Must(t, err)
 		res.Body.Close()
 	}

@@ -30,12 +30,6 @@ type ProtocolServer struct {
 	ServePackets func(ctx context.Context, l *PacketListener)
 }
 
-// A ProtocolProvider is a Mode that serves protocols other than HTTP and RTSP.
-type ProtocolProvider interface {
-	// Protocols returns the servers by ListenerSpec.Protocol.
-	Protocols() map[string]ProtocolServer
-}
-
 // A ClientConn is a TCP connection at the listener of a ListenerSpec, after its PROXY header and TLS handshake. It
 // arrives with the deadline of -request-timeout, which the server clears once admission control has accepted a request.
 type ClientConn struct {

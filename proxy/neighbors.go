@@ -16,17 +16,6 @@ type Neighbors struct {
 	Successor  Successor
 }
 
-// NeighborsOf returns the Neighbors that u, or an Upstream that it wraps, implements. It serves programs that set only
-// Env.Upstream. The compiler cannot check that it finds any, so Weir itself sets Env.Neighbors.
-func NeighborsOf(u Upstream) (n Neighbors) {
-	n.Directory, _ = find[Directory](u)
-	n.Edges, _ = find[PeerRequester](u)
-	n.Membership, _ = find[Membership](u)
-	n.OldProcess, _ = find[OldProcess](u)
-	n.Successor, _ = find[Successor](u)
-	return n
-}
-
 // Membership knows the edges of a cluster, including those that do not respond at present.
 type Membership interface {
 	// AllHolders is like Directory.Holders, but includes those edges. It may block.
@@ -56,6 +45,8 @@ type OldProcess interface {
 type Successor interface {
 	// HasSuccessor reports whether a newer process runs.
 	HasSuccessor() bool
+	// SuccessorMovesAll reports whether it moves every pull before this process exits; see Link.AwaitsMove.
+	SuccessorMovesAll() bool
 	// HolderAtSuccessor returns the best claim that it knows to a stream that this process gets from another edge, or
 	// whose pull from the origin is a duplicate. It does not block.
 	HolderAtSuccessor(id string) (h Holder, ok bool)

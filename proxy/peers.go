@@ -14,10 +14,6 @@ type Peers interface {
 	Tell(topic string, b []byte, ttl time.Duration)
 	// Told yields each node's latest message on a topic.
 	Told(topic string) iter.Seq2[string, []byte]
-}
-
-// RetainingPeers are Peers whose messages can last without being repeated. Nodes of older releases do not see those.
-type RetainingPeers interface {
 	// Retain is like Tell, but the message lasts until this node replaces it or leaves the cluster.
 	Retain(topic string, b []byte)
 	// Retained yields the message that each other live node retains on a topic.
@@ -29,6 +25,21 @@ var Alone Peers = noPeers{}
 
 type noPeers struct{}
 
-func (noPeers) Owner(string) (string, bool)           { return "", true }
-func (noPeers) Tell(string, []byte, time.Duration)    {}
-func (noPeers) Told(string) iter.Seq2[string, []byte] { return func(func(string, []byte) bool) {} }
+func (noPeers) Owner(string) (string, bool)                       { return "", true }
+func (noPeers) Tell(string, []byte, time.Duration)                {}
+func (noPeers) Told(string) iter.Seq2[string, []byte]             { return func(func(string, []byte) bool) {} }
+func (noPeers) Retain(string, []byte)                             {}
+func (p noPeers) Retained(topic string) iter.Seq2[string, []byte] { return p.Told(topic) }
+
+// PlacementHeader carries Placer.PlacementOf between edges. A response has it only if its request had.
+const PlacementHeader = "Weir-Origin"
+
+// SchemeHeader is "https" in an edge's response to a peer, if it has heeded the X-Forwarded-Proto of the request.
+const SchemeHeader = "Weir-Scheme"
+
+// RelayHeader asks a peer to pass a request to the origin without its cache. A peer that has done so returns it.
+const RelayHeader = "Weir-Relay"
+
+// OwnMediaHeader marks a response of the VOD library, which is the same for all viewers. Only a peer gets it from a
+// cache.
+const OwnMediaHeader = "Weir-Own-Media"

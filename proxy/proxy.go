@@ -61,17 +61,12 @@ type Mode interface {
 }
 
 // A PathDeclarer is a Mode that serves only some HTTP paths. All other requests skip it, and keep the fast path of the
-// later modes. So does a request with Viewer.StreamOnly, unless the mode is also the Resolver that has named its
-// stream. A filter must therefore declare no paths.
+// later modes. So does a request with Viewer.StreamOnly. A filter must therefore declare no paths.
 type PathDeclarer interface {
 	// CanServePath reports whether the mode may serve a path, which is like the URL.Path of ServeHTTP. It is called for
 	// every request, concurrently, and does no I/O.
 	CanServePath(path string) bool
 }
-
-// An AdminProvider is a Part with its own routes in the admin API. They are mounted under /<name>/, and the prefix is
-// stripped.
-type AdminProvider interface{ Admin() http.Handler }
 
 // A LivenessChecker is a Part that can be checked for deadlock. /livez and the systemd watchdog fail for as long as a
 // call of its Ping method hangs.
@@ -82,14 +77,6 @@ type LivenessChecker interface {
 
 // A Drainer is notified when graceful shutdown starts, before viewers are disconnected.
 type Drainer interface{ Drain() }
-
-// An UpgradeReleaser is a Part with an exclusive resource, such as a cache directory, that the new process needs after
-// a binary upgrade.
-type UpgradeReleaser interface {
-	// Yield releases the Part's exclusive resource, such as a cache directory, and returns once the new process can
-	// take it. The Part serves its remaining viewers without the resource.
-	Yield()
-}
 
 // Env holds the dependencies of a Mode.
 type Env struct {
@@ -102,7 +89,7 @@ type Env struct {
 	Estate   *inherit.State // sockets and locks that pass between processes in an upgrade; may be nil
 	Dry      bool           // only validate the flags: bind nothing, and return no Mode
 
-	// Neighbors are the edges and processes that Upstream may dial. If it is zero, a mode uses [NeighborsOf].
+	// Neighbors are the edges and processes that Upstream may dial.
 	Neighbors Neighbors
 }
 

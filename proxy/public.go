@@ -8,7 +8,6 @@ import (
 	"strings"
 
 	"weir/proxy/format/pathtoken"
-	"weir/proxy/optional"
 )
 
 // ForwardedURL describes the URL that a viewer requested from a trusted reverse proxy. A field is empty if the proxy
@@ -44,9 +43,7 @@ func SignedURL(r *http.Request, path, token string) *url.URL {
 	if token == "" || v.Taken == nil || len(v.Taken.Parameters) == 0 {
 		return u
 	}
-	grant, ok := v.Grant.(optional.RequestGrant)
-	isForService := ok && grant.IsPerRequest() // a forward auth service gets only the query
-	if v.Taken.InPath && !isForService {
+	if v.Taken.InPath && !v.HasRequestGrant() { // a forward auth service gets only the query
 		pathtoken.Insert(u, v.Forwarded.Prefix, token)
 	} else {
 		u.RawQuery = v.Taken.Parameters[0] + "=" + url.QueryEscape(token)

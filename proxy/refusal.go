@@ -14,7 +14,6 @@ import (
 	"unicode"
 
 	"weir/proxy/format/wire"
-	"weir/proxy/optional"
 )
 
 // A Reason identifies why a request was refused. It is used as a metric label, and maps to one status code per
@@ -82,7 +81,7 @@ var statusByReason = map[Reason]struct {
 	TooMany: {453, 429, "Too Many Sessions",
 		"This address or user has reached its session limit."},
 	TooFast: {503, 429, "Too Many Requests",
-		"The rate limit for new viewers is exceeded. See Retry-After."},
+		"The rate limit for new viewers, or a rule's for requests, is exceeded. See Retry-After."},
 	Full: {453, 503, "Capacity Reached",
 		"A limit is reached: -admission.max-viewers, the viewers of the stream or its origins, VOD memory " +
 			"(-vod.memory, -vod.rtsp-buffer), or connections."},
@@ -160,6 +159,26 @@ type Refusal struct {
 	Location   string        // for Redirected, or a login page; it may hold a token, so never log it
 	Status     int           // unless 0, replaces the HTTP status of the reason
 	Cookies    []string      // Set-Cookie values, with which an authorization service begins a login; never log them
+	Page       *RefusalPage  // that service's body, in place of the phrase; may be nil
+
+	IsOutOfScope bool // the credentials are valid, but for other paths
+}
+
+// A RefusalPage is the body of a refusal over HTTP.
+type RefusalPage struct {
+	Type, Encoding string
+	Body           []byte
+}
+
+func (p *RefusalPage) write(w http.ResponseWriter, code int) {
+	h := w.Header()
+	h.Set("Content-Type", cmp.Or(p.Type, "text/plain"))
+	h.Set("Content-Length", strconv.Itoa(len(p.Body)))
+	if p.Encoding != "" {
+		h.Set("Content-Encoding", p.Encoding)
+	}
+	w.WriteHeader(code)
+	w.Write(p.Body) // the client sees a failure
 }
 
 // Error returns the reason and the cause. The text is for logs, not for viewers.
@@ -247,7 +266,7 @@ func (r *Refusal) Response(req *wire.Request) *wire.Response {
 
 // WriteHTTP writes the HTTP response for the refusal.
 func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
-	r.record(w)
+	r.Record(w)
 	code, phrase := r.HTTP()
 	if r.RetryAfter > 0 {
 		w.Header().Set("Retry-After", formatSeconds(r.RetryAfter))
@@ -265,19 +284,26 @@ func (r *Refusal) WriteHTTP(w http.ResponseWriter) {
 	if code == http.StatusMethodNotAllowed { // RFC 9110 §15.5.6
 		w.Header().Set("Allow", "GET, HEAD, POST, OPTIONS")
 	}
+	if r.Page != nil {
+		r.Page.write(w, code)
+		return
+	}
 	if r.Detail != "" {
 		phrase += ": " + r.Detail
 	}
 	http.Error(w, phrase, code)
 }
 
-// record passes the refusal to the writer, at or below w, that records how the request ends.
-func (r *Refusal) record(w http.ResponseWriter) {
+// A RefusalRecorder is an http.ResponseWriter that records how its request ends.
+type RefusalRecorder interface{ RecordRefusal(*Refusal) }
+
+// Record passes the refusal to the RefusalRecorder at or below w. WriteHTTP calls it.
+func (r *Refusal) Record(w http.ResponseWriter) {
 	switch w := w.(type) {
-	case optional.RefusalRecorder[*Refusal]:
+	case RefusalRecorder:
 		w.RecordRefusal(r)
-	case optional.Unwrapper:
-		r.record(w.Unwrap())
+	case interface{ Unwrap() http.ResponseWriter }: // as for http.ResponseController
+		r.Record(w.Unwrap())
 	}
 }
 

@@ -2,19 +2,20 @@ package proxy
 
 import "context"
 
-// A Resolver is a Handler that serves streams under URLs other than their own path, such as /cam/live.mp4 and /cam.ts
-// for /cam. Admission control resolves each HTTP request once, in Check, and stores the result in Viewer.Route, so that
+// A Resolver maps the splitter's URLs to its streams, such as /cam/live.mp4 and /cam.ts to the stream at the path
+// /cam. Admission control resolves each HTTP request once, in Check, and stores the result in Viewer.Route, so that
 // the stream that is authorized and counted is the stream that is served. An RTSP request needs no resolving: its
 // stream is Viewer.Path.
 //
-// A Resolver must honor Viewer.StreamOnly and Viewer.StreamCheck. It counts at any place in -mode, and returns a
+// Its mode must honor Viewer.StreamOnly and Viewer.StreamCheck. It counts at any place in -mode, and returns a
 // RouteFile for the paths that are not its own.
 type Resolver interface {
 	// Resolve returns the route of an HTTP request. path is the result of CleanHTTPPath. Resolve does no I/O.
 	Resolve(method, path string) Route
+	LadderResolver
 }
 
-// A LadderResolver is a Handler with ladders, each of which forms one stream with its members.
+// A LadderResolver knows the ladders, each of which forms one stream with its members.
 type LadderResolver interface {
 	// ResolveLadder returns nil unless the stream at path is a ladder or a member. It does no I/O.
 	ResolveLadder(path string) *LadderGroup
@@ -67,4 +68,7 @@ func (r *Route) IsPage() bool { return r.Suffix == "/" }
 type StreamChecker interface {
 	// CheckStream returns a *Refusal unless v may read v.Route.Stream. It may block, and may update v as Check does.
 	CheckStream(ctx context.Context, v *Viewer) error
+	// FileRefusal returns the response to a StreamOnly viewer if the stream does not exist, such as a challenge. It
+	// returns nil if admission control has prepared none.
+	FileRefusal() error
 }

@@ -16,13 +16,19 @@ const RTSPMethods = "OPTIONS, DESCRIBE, SETUP, PLAY, PAUSE, GET_PARAMETER, SET_P
 // RTSPConn must close it.
 type RTSPConn struct {
 	net.Conn
-	First  *wire.Request
-	Viewer *Viewer
+	First    *wire.Request
+	Viewer   *Viewer
+	Replayer Replayer // may be nil
 
 	tcp       *net.TCPConn
 	onSent    func(n int)
 	described *atomic.Pointer[DescribeResult] // a pointer, because Close has a value receiver; nil without NewRTSPConn
 }
+
+// A Replayer lets a mode give up an RTSPConn before it has answered the first request. After Replay, Close leaves the
+// connection open. Once the mode has returned, the handler chain gets the same viewer again, with first in place of
+// that request.
+type Replayer interface{ Replay(first *wire.Request) }
 
 // A DescribeResult is an origin's DESCRIBE response with its open connection. A mode that passes a stream to the next
 // mode attaches it to the RTSPConn, so that the next mode need not dial again.

@@ -20,13 +20,54 @@ import (
 // If no server can be reached, both methods return a *Refusal: NoOrigin if none is configured for the path, OriginDown
 // if none responds, and OriginSlow if the context or the upstream's own timeout expires first.
 type Upstream interface {
-	// RoundTrip sends one HTTP request and streams the response. An empty URL.Host means any origin; a host comes only
-	// from the configuration, never from a viewer. The request's context sets the only deadline. A request with a key
-	// from WithSharedKey may go to the edge that owns the key, and all others go to an origin.
-	http.RoundTripper
+	Fetcher
 
 	// DialRTSP connects to a server that has w.Path. The caller must close the Link.
 	DialRTSP(ctx context.Context, w DialRequest) (*Link, error)
+}
+
+// A Fetcher is the HTTP half of an Upstream.
+type Fetcher interface {
+	// Fetch sends one HTTP request and streams the response, by the rules of http.RoundTripper. An empty URL.Host means
+	// any origin; a host comes only from the configuration, never from a viewer. The request's context limits the total
+	// time, and carries the viewer and the trace.
+	Fetch(req *http.Request, opts FetchOptions) (*http.Response, error)
+}
+
+// FetchOptions are the options of an HTTP request to an Upstream. With the zero value, it goes to an origin for one
+// viewer.
+type FetchOptions struct {
+	// SharedKey marks a request whose response is the same for all viewers. It may be sent to the edge that owns the
+	// key; see Peers.Owner.
+	SharedKey string
+	// RelayKey marks a request that needs the origin's own response. If this edge is cut off from the origins, the edge
+	// that stands in for it as the owner of the key relays the request.
+	RelayKey string
+	// Attempts is the budget that a request of the cache is charged to. It is nil for any other request.
+	Attempts *search.Attempts
+	// Demand says what the request is for, and may be nil. The responses with one Demand must be read one after the
+	// other.
+	Demand *Demand
+
+	// HeaderTimeout limits the wait for each origin's response header; 0 means no limit. The balancer enforces it,
+	// because only the balancer can try another origin.
+	HeaderTimeout time.Duration
+	// IsDefaultTimeout reports that the operator has not set HeaderTimeout, so that the last origin may get longer.
+	IsDefaultTimeout bool
+
+	// IsForEdge marks the edge's own request for a file that the operator has configured. No viewer could follow a
+	// redirect for it, and no access rule applies to its path.
+	IsForEdge bool
+	// CanRestart reports that no viewer has received a part of the file yet. Another version is then better than a wait
+	// for the requested one.
+	CanRestart bool
+	// Version, if it is not nil, is the only version of the file whose bytes are of use to a range request.
+	Version *FileVersion
+}
+
+// A FileVersion identifies the file that a range request continues, if If-Range cannot, because the ETag is weak.
+type FileVersion struct {
+	ETag, LastModified string
 }
 
 // ErrOnlyHTTPOrigin is the cause of a refusal by DialRTSP while an RTSP origin for the path may yet be discovered, and
@@ -50,9 +91,6 @@ type DialRequest struct {
 	Prefer func(origin string) bool
 	// HTTP selects an HTTP origin, for the pull of an endless response.
 	HTTP bool
-	// HasConnect skips the edges of older releases, which would not pass the stream's host name and application to an
-	// RTMP origin.
-	HasConnect bool
 }
 
 // A Link is a connection to an upstream server, or the address of a source that needs none, such as a multicast group.
@@ -69,8 +107,6 @@ type Link struct {
 
 	// Epoch distinguishes the successive processes of another edge. It is 0 for an origin.
 	Epoch uint64
-	// IsPinned reports that an older process of this node keeps its session, even if another edge takes the stream.
-	IsPinned bool
 	// Transport is the source's own RTSP transport: tcp, udp or auto. It is empty if the source has none.
 	Transport string
 	// LastMedia, if not nil, is where ObserveMedia stores the time at which media last arrived, for the Upstream to
@@ -81,6 +117,11 @@ type Link struct {
 	ListServer netip.Addr
 	// HasLimit reports that the source or its channel list has a max option, so its server may count connections.
 	HasLimit bool
+	// IsExclusive, if not nil, reports whether the configuration leaves no room for another edge or process to open
+	// this session a second time.
+	IsExclusive func() bool
+	// AwaitsMove reports that the server is an older process that serves on after Leave, until the link is closed.
+	AwaitsMove bool
 	// MaxVariants is how many variants of an HLS source may be pulled; 0 means the default.
 	MaxVariants int
 	// AllowsWrites reports that a request that changes the origin gets the credentials in URL, whatever its client.
@@ -91,6 +132,8 @@ type Link struct {
 	Logins *login.Backoff
 	// Search, if not nil, finds another origin if this one does not serve the stream.
 	Search *search.Search
+	// CountAnswer counts an answer toward the origin's metrics. It is nil unless the server is an origin.
+	CountAnswer func(a search.Answer, latency time.Duration)
 }
 
 // ObserveMedia records that media arrived on the link at the given time. The link's user calls it at least once a
@@ -105,79 +148,4 @@ func (l *Link) ObserveMedia(at time.Time) {
 type PeerRequester interface {
 	// AskEdge sends a GET without a body to the edge named by Link.Origin. An error means that no response arrived.
 	AskEdge(edge string, req *http.Request) (*http.Response, error)
-}
-
-// Origins exposes the configuration and the health of the origins behind an Upstream.
-type Origins interface {
-	// Usable returns nil if any pool has an available origin.
-	Usable() error
-	// KeepsHost reports whether the viewer's Host header is sent to origins, so that responses may vary by it.
-	KeepsHost() bool
-	// Source reports whether a path has its own configured source URL. The viewer's query is then ignored.
-	Source(path string) bool
-	// Sources returns the paths that have their own source URL.
-	Sources() []string
-	// Always returns the paths of the live streams that are pulled even without viewers.
-	Always() []string
-	// Gone reports whether health checks or an agent consider the origin named by Link.Origin dead.
-	Gone(origin string) bool
-	// Others reports whether path has a healthy origin besides the origins that are named in than.
-	Others(path string, than ...string) bool
-}
-
-// NoOrigins is the Origins of an Upstream that has none.
-type NoOrigins struct{}
-
-var _ Origins = NoOrigins{}
-
-func (NoOrigins) Usable() error                 { return nil }
-func (NoOrigins) KeepsHost() bool               { return false }
-func (NoOrigins) Source(string) bool            { return false }
-func (NoOrigins) Sources() []string             { return nil }
-func (NoOrigins) Always() []string              { return nil }
-func (NoOrigins) Gone(string) bool              { return false }
-func (NoOrigins) Others(string, ...string) bool { return false }
-
-// An UpstreamWrapper is an Upstream that delegates to another.
-type UpstreamWrapper interface {
-	Upstream
-	Unwrap() Upstream
-}
-
-// OriginsOf returns the Origins of u or of an Upstream that it wraps. It never returns nil.
-func OriginsOf(u Upstream) Origins {
-	if o, ok := find[Origins](u); ok {
-		return o
-	}
-	return NoOrigins{}
-}
-
-// find returns the first Upstream in u's chain of wrappers that implements T.
-func find[T any](u Upstream) (found T, ok bool) {
-	for u != nil {
-		if found, ok = u.(T); ok {
-			return found, true
-		}
-		w, wraps := u.(UpstreamWrapper)
-		if !wraps {
-			break
-		}
-		u = w.Unwrap()
-	}
-	return found, false
-}
-
-// sharedContextKey is the context key of WithSharedKey.
-type sharedContextKey struct{}
-
-// WithSharedKey marks an HTTP request whose response is the same for all viewers. It may be sent to the edge that owns
-// key; see Peers.Owner.
-func WithSharedKey(ctx context.Context, key string) context.Context {
-	return context.WithValue(ctx, sharedContextKey{}, key)
-}
-
-// SharedKey returns the key set by WithSharedKey, or "".
-func SharedKey(ctx context.Context) string {
-	key, _ := ctx.Value(sharedContextKey{}).(string)
-	return key
 }

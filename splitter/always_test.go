@@ -18,12 +18,12 @@ func TestAlwaysSourceIsPulledWithoutViewers(t *testing.T) {
 	camera := edgetest.Origin(t, origintest.Options{})
 	fs := flag.NewFlagSet("", flag.PanicOnError)
 	o := origin.Flags(fs)
-	if err := fs.Set("splitter.source", "/cam="+camera.URL()+"/live/clock#always"); err != nil {
+	if err := fs.Set("source", "/cam="+camera.URL()+"/live/clock#always"); err != nil {
 		t.Fatal(err)
 	}
 	up := origin.NewBalancer(*o, prometheus.NewRegistry(), proxytest.Logger(t))
 	opt := edgeOptions()
-	opt.Wait = 0 // the feed ends with its source
+	opt.ReconnectTimeout = 0 // the feed ends with its source
 	e := startEdge(t, opt, up)
 	pulls := func(n int) func() bool { return func() bool { return camera.Counts().Pulls == n } }
 	proxytest.WaitFor(t, "a pull without viewers", pulls(1))

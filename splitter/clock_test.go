@@ -17,6 +17,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
 )
 
@@ -53,7 +54,7 @@ func (e *sharedEncoder) play(conn net.Conn) {
 			video.WriteNAL(rtp.H264, fmt.Append([]byte(header), n), uint32(n*3600-1935000), true, onChannel(0))
 		}
 		for i := audioFrames(n); i < audioFrames(n+1); i++ {
-			audio.WriteAudio(frames.AAC, fmt.Append(nil, "#", i), uint32(i*1024+77), onChannel(2*min(e.gop, 1)))
+			audio.WriteAudio(media.AAC, fmt.Append(nil, "#", i), uint32(i*1024+77), onChannel(2*min(e.gop, 1)))
 		}
 		if _, err := conn.Write(out); err != nil {
 			return

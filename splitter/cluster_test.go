@@ -232,10 +232,9 @@ func TestShutdownHandsOverToIdleEdge(t *testing.T) {
 	}
 }
 
-// While the edge with the pull is unreachable, another one pulls too. Players notice nothing unless that lasts for long
-// enough for it to publish its own playlist.
+// While the edge with the pull is unreachable, a spare pulls too. Its players notice nothing of either change.
 func TestDuplicatePullMergesAfterStall(t *testing.T) {
-	for stall, isSeamless := range map[time.Duration]bool{1200 * time.Millisecond: true, 3 * time.Second: false} {
+	for _, stall := range []time.Duration{1200 * time.Millisecond, 3 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			c := newSimCluster(t, 0)
 			viewers := []*edgetest.Watcher{}
@@ -246,16 +245,16 @@ func TestDuplicatePullMergesAfterStall(t *testing.T) {
 			player, stop := c.startPlayer(nil)
 			defer stop()
 			c.settle("start", time.Now(), player)
-			if !isSeamless {
-				player.only.Store(edges[0])
-				player.maySkip.Store(true)
-			}
+			player.only.Store(edges[1])
 			edges[2].cutOff(true)
 			time.Sleep(stall)
-			if from := edges[1].feedStatus("/cam").Origin; from != "camera" {
-				t.Errorf("during the stall, the next owner pulls from %q", from)
+			from := []string{edges[0].feedStatus("/cam").Origin, edges[1].feedStatus("/cam").Origin}
+			if !slices.Equal(from, []string{"camera", "a"}) && !slices.Equal(from, []string{"b", "camera"}) {
+				t.Errorf("during the stall, the spares pull from %q", from)
 			}
 			edges[2].cutOff(false)
+			time.Sleep(time.Second)
+			player.only.Store(nil)
 			c.settle("stall", time.Now(), player)
 			for _, w := range viewers {
 				checkPlaysOn(t, w, 1500*time.Millisecond)

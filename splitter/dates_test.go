@@ -30,7 +30,7 @@ var (
 
 const maxSyncError = 50 * time.Millisecond
 
-// All outputs keep the rules of package wallclock, and their audio stays in sync, whatever the source does.
+// All outputs keep the rules of timeline.Mapper, and their audio stays in sync, whatever the source does.
 func TestDates(t *testing.T) {
 	for seed := range *dateSeeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -48,7 +48,7 @@ func TestLadderAudioAfterOutage(t *testing.T) {
 
 func checkDates(t *testing.T, seed int, length time.Duration) {
 	s, o := newUnsteadySource(t, seed, length), edgeOptions()
-	o.Timeout, o.Wait = 5*time.Second, time.Hour
+	o.Timeout, o.ReconnectTimeout = 5*time.Second, time.Hour
 	o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = "/tv=1m", t.TempDir(), 1<<30
 	if s.kind == publishedSource {
 		o.Publish = "/tv"

@@ -40,7 +40,7 @@ func (s *Splitter) setExportRules(list string) {
 func (s *Splitter) newExporter() *export.Exporter {
 	env := s.env
 	return export.New(export.Config{
-		Archive: env.Timeshift, StateDir: s.opt.TimeshiftDir, ReconnectTimeout: s.opt.Wait,
+		Archive: env.Timeshift, StateDir: s.opt.TimeshiftDir, ReconnectTimeout: s.opt.ReconnectTimeout,
 		IsSuccessor: env.Estate.IsSuccessor(), Log: env.Log, Events: env.Feeds.States.Events,
 		DirOf:       func(path string) string { return s.exportRules.Load().Match(path).Dir },
 		CheckTracks: s.checkExportedTracks,

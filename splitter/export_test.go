@@ -2,11 +2,31 @@ package splitter
 
 import (
 	"context"
+	"flag"
 	"time"
 
+	"weir/proxy/traffic/builtin"
 	"weir/proxy/traffic/httprule"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/protocol"
 )
+
+// New builds a splitter as the result of Flags does. The protocols have their defaults, unless SetProtocolFlags has
+// been called.
+func New(o Options, env builtin.Env, library *VODLibrary) (*Splitter, error) {
+	if o.protocols == nil {
+		o.SetProtocolFlags()
+	}
+	return newSplitter(o, env, library)
+}
+
+// SetProtocolFlags parses the flags that the protocols declare.
+func (o *Options) SetProtocolFlags(args ...string) {
+	fs := flag.NewFlagSet("", flag.PanicOnError)
+	o.protocols = new(protocol.Flags)
+	o.protocols.Declare(fs)
+	_ = fs.Parse(args) // it panics
+}
 
 // SetOrphanTimeout sets how long a UDP session outlives its connection. It applies to each session from its next
 // request or RTCP packet.

@@ -40,8 +40,12 @@ type simCluster struct {
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
 	edges          []*simEdge
-	maxSessions    int // of the camera; 0 for any number
+	maxSessions    int  // of the camera; 0 for any number
+	dropsFirst     bool // a new session ends the camera's other ones
+	isExclusive    bool // the result of Link.IsExclusive
+	failures       int  // how many of the next dials fail
 	sessions       int
+	overlaps       int // dials while the camera had a session
 	cameraConns    []net.Conn
 	connsByPath    map[string]net.Conn // the last of each
 	deadPath       string              // is refused
@@ -136,7 +140,22 @@ func (e *simEdge) dialCamera(path string) (*proxy.Link, error) {
 	if c.isOffAir {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound}
 	}
-	isFull := c.sessions == c.maxSessions && c.maxSessions > 0
+	if c.failures > 0 {
+		c.failures--
+		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
+	}
+	open := 0
+	for _, conn := range c.cameraConns {
+		if conn.SetWriteDeadline(time.Time{}) != nil { // one end has closed the pipe
+			continue
+		}
+		open++
+		c.overlaps++
+		if c.dropsFirst {
+			conn.Close()
+		}
+	}
+	isFull := open == c.maxSessions && c.maxSessions > 0
 	if c.isCameraDown || isFull || path == c.deadPath {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown}
 	}
@@ -149,7 +168,8 @@ func (e *simEdge) dialCamera(path string) (*proxy.Link, error) {
 		c.update(func() { c.sessions-- })
 	})
 	u := &url.URL{Scheme: "rtsp", Host: "camera", Path: path}
-	return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}}, nil
+	isExclusive := func() bool { return c.isExclusive }
+	return &proxy.Link{Conn: client, URL: u, Origin: "camera", Fail: func(error) {}, IsExclusive: isExclusive}, nil
 }
 
 func (c *simCluster) update(f func()) {
@@ -163,7 +183,8 @@ func (c *simCluster) add(name string) *simEdge { return c.start(&simEdge{name: n
 
 func (c *simCluster) start(e *simEdge) *simEdge {
 	e.c, e.Peers = c, cmp.Or(e.Peers, proxy.Alone)
-	o := splitter.Options{Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second}
+	o := splitter.Options{Linger: time.Second, ReconnectTimeout: 30 * time.Second, WriteTimeout: time.Minute,
+		Timeout: 5 * time.Second}
 	o.Transport, o.Start, o.Publish = "tcp", "burst", c.publish
 	o.Ignore = c.ignore
 	if c.timeshift != "" {
@@ -252,7 +273,9 @@ func (e *simEdge) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link,
 }
 
 // RoundTrip implements proxy.Upstream.
-func (e *simEdge) RoundTrip(*http.Request) (*http.Response, error) { return nil, errors.ErrUnsupported }
+func (e *simEdge) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
+	return nil, errors.ErrUnsupported
+}
 
 // AskEdge implements proxy.PeerRequester.
 func (e *simEdge) AskEdge(edge string, req *http.Request) (*http.Response, error) {

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/format/wire"
 )
@@ -192,10 +193,8 @@ func selfSignedTLS(t testing.TB) (server, client *tls.Config) {
 
 // untimedDials is an upstream that ignores the pull's timeout while it connects. A short timeout then expires only
 // while the pull waits for a response, even if the process pauses.
-type untimedDials struct{ proxy.Upstream }
-
-func (u untimedDials) Unwrap() proxy.Upstream { return u.Upstream }
+type untimedDials struct{ *origin.Balancer }
 
 func (u untimedDials) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	return u.Upstream.DialRTSP(context.WithoutCancel(ctx), w)
+	return u.Balancer.DialRTSP(context.WithoutCancel(ctx), w)
 }

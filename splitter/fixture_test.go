@@ -15,10 +15,13 @@ import (
 
 	"weir/passthrough/origin"
 	"weir/proxy"
+	"weir/proxy/monitor/stream"
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/front"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter"
 )
 
@@ -39,7 +42,8 @@ type edge struct {
 func edgeOptions() splitter.Options {
 	const long = 10 * proxytest.Timeout
 	return splitter.Options{
-		UDP: "127.0.0.1:0", Linger: long, Wait: long, Lag: long, Timeout: long, Transport: "tcp", Start: "instant",
+		UDP: "127.0.0.1:0", Linger: long, ReconnectTimeout: long, WriteTimeout: long, Timeout: long, Transport: "tcp",
+		Start:  "instant",
 		Ignore: "token",
 	}
 }
@@ -73,9 +77,37 @@ func newUnstartedEdge(t testing.TB, o splitter.Options, env proxy.Env) *edge {
 	e := &edge{reg: prometheus.NewRegistry()}
 	env.Log, env.Metrics = proxytest.Logger(t), e.reg
 	var err error
-	e.Splitter, err = splitter.New(o, env)
+	e.Splitter, err = newSplitter(o, env)
 	proxytest.Must(t, err)
 	return e
+}
+
+// newSplitter returns a splitter without a VOD library.
+func newSplitter(o splitter.Options, env proxy.Env) (*splitter.Splitter, error) {
+	return splitter.New(o, builtinEnv(env), nil)
+}
+
+// builtinEnv completes env. A fake upstream has the other roles that its test needs.
+func builtinEnv(env proxy.Env) builtin.Env {
+	up := env.Upstream
+	env.Neighbors.Directory, _ = up.(proxy.Directory)
+	env.Neighbors.Edges, _ = up.(proxy.PeerRequester)
+	env.Neighbors.Membership, _ = up.(proxy.Membership)
+	env.Neighbors.OldProcess, _ = up.(proxy.OldProcess)
+	env.Neighbors.Successor, _ = up.(proxy.Successor)
+	if peer, ok := up.(interface{ balancer() proxy.Upstream }); ok {
+		up = peer.balancer()
+	}
+	all := builtin.Env{Env: env, Origins: proxy.NoOrigins{}, Uplink: uplink.New()}
+	all.NextFast, _ = env.Next.(proxy.FastHandler)
+	all.Catalog, _ = up.(stream.Catalog)
+	if origins, ok := up.(proxy.Origins); ok {
+		all.Origins = origins
+	}
+	if b, ok := up.(splitter.TrialUpstream); ok { // the real balancer
+		all.Uplink = b.Uplink()
+	}
+	return all
 }
 
 // extendTimeouts raises the splitter's short internal timeouts, which a paused test process could exceed.
@@ -95,7 +127,7 @@ func newBalancer(t testing.TB, urls ...string) *origin.Balancer {
 	for _, u := range urls {
 		name := "origin"
 		if strings.HasPrefix(u, "/") { // /path=URL
-			name = "splitter.source"
+			name = "source"
 		}
 		if err := fs.Set(name, u); err != nil {
 			t.Fatal(err)

@@ -251,7 +251,7 @@ func newRTPEncoder() frameEncoder {
 		if f.Track == 0 {
 			video.WriteNAL(rtp.H264, f.Data[4:], ts, true, on(0))
 		} else {
-			audio.WriteAudio(frames.AAC, f.Data, ts, on(2))
+			audio.WriteAudio(media.AAC, f.Data, ts, on(2))
 		}
 		return b
 	}

@@ -11,7 +11,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -27,7 +26,7 @@ type httpPeerUpstream struct {
 	isDead   atomic.Bool
 }
 
-func (n *httpPeerUpstream) Unwrap() proxy.Upstream { return n.peerUpstream.Upstream }
+func (n *httpPeerUpstream) balancer() proxy.Upstream { return n.Upstream }
 
 func (n *httpPeerUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	if n.isDead.Load() {
@@ -53,7 +52,7 @@ func TestClusterPackagesHLSOnce(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
-	o.Window = time.Hour // no segment expires during the test
+	o.SetProtocolFlags("-splitter.hls-window=1h") // no segment expires during the test
 	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	web := a.httpAddr
 	up := &httpPeerUpstream{

@@ -32,7 +32,7 @@ func TestHLSAndDASHResponses(t *testing.T) {
 	t.Parallel()
 	gate := &proxytest.FakeAdmitter{}
 	o := edgeOptions()
-	o.Window = time.Hour // no segment expires during the test
+	o.SetProtocolFlags("-splitter.hls-window=1h") // no segment expires during the test
 	e, url, origin := startHTTPEdge(t, o, &fileMode{}, gate)
 	base := url + clockPath + "/"
 	index := readBody(t, get(t, base+"index.m3u8"))
@@ -103,7 +103,7 @@ func TestHLSAndDASHResponses(t *testing.T) {
 func TestPlaylistsAreGzipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := edgeOptions()
-		o.Window = time.Hour // no segment expires during the test
+		o.SetProtocolFlags("-splitter.hls-window=1h") // no segment expires during the test
 		e := startPipeEdge(t, o, newPipeCamera(t))
 		segment := playlistURIs(readBody(t, e.get(t, clockPath+"/weir_plain.m3u8")))[0]
 		for _, name := range []string{"index.m3u8", "plain.m3u8", "weir_low.m3u8", "weir_plain.m3u8", segment} {

@@ -120,7 +120,7 @@ func TestSnapshot(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	o := edgeOptions()
-	o.Decoder = "ffmpeg"
+	o.FFmpeg = "ffmpeg"
 	gate := &proxytest.FakeAdmitter{}
 	e, url, origin := startHTTPEdge(t, o, &fileMode{content: map[string]string{"/shop/snapshot.jpg": "the shop's"}},
 		gate)

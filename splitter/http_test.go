@@ -102,11 +102,11 @@ func (s *fullSocket) Write([]byte) (int, error) {
 	return 0, os.ErrDeadlineExceeded
 }
 
-// An HTTP viewer that accepts no data is closed after -splitter.lag, and delays no other viewer.
+// An HTTP viewer that accepts no data is closed after -splitter.write-timeout, and delays no other viewer.
 func TestStalledHTTPViewerIsClosed(t *testing.T) {
 	t.Parallel()
 	o := edgeOptions()
-	o.Lag = 500 * time.Millisecond
+	o.WriteTimeout = 500 * time.Millisecond
 	e, url, _ := startHTTPEdge(t, o, &fileMode{}, proxy.Open)
 	other := get(t, url+clockPath+"/live.mp4")
 	ended := make(chan struct{})

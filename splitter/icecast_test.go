@@ -25,7 +25,6 @@ import (
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/front"
 	"weir/proxy/server/origintest"
-	"weir/splitter"
 )
 
 // An icecastServer streams numbered MP3 frames. Like Icecast, it starts each connection with a burst of recent frames.
@@ -172,7 +171,7 @@ func TestSourcePathWithExtension(t *testing.T) {
 	station := &icecastServer{drop: make(chan struct{})}
 	server, off := httptest.NewServer(station), httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(func() { station.dropListeners(); server.Close(); off.Close() })
-	s, err := splitter.New(edgeOptions(),
+	s, err := newSplitter(edgeOptions(),
 		proxy.Env{Next: &fileMode{}, Upstream: newBalancer(t, "/one.mp3="+server.URL+"/one", "/off="+off.URL+"/one"),
 			Gate: &proxytest.FakeAdmitter{}, Peers: proxy.Alone, Log: proxytest.Logger(t),
 			Metrics: prometheus.NewRegistry()})

@@ -101,12 +101,12 @@ func TestPullOverUDP(t *testing.T) {
 	f("auto", false)
 }
 
-// A viewer that stops reading is closed after -splitter.lag, and the other viewers lose nothing.
+// A viewer that stops reading is closed after -splitter.write-timeout, and the other viewers lose nothing.
 func TestStalledViewerAffectsNoOthers(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
-	o.Lag = 2 * time.Second // the other viewers' socket buffers add several seconds
+	o.WriteTimeout = 2 * time.Second // the other viewers' socket buffers add several seconds
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	others := openViewers(t, 4, e.url+clockPath, "tcp")
 	slow := dialStalledViewer(t, e)
@@ -210,7 +210,7 @@ func TestDeadSourceIsNotBlamedOnPeer(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
-	o.Wait = 500 * time.Millisecond
+	o.ReconnectTimeout = 500 * time.Millisecond
 	a := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	waitPackets(t, 0, 1, edgetest.Watch(t, a.url+clockPath, "tcp")) // with the feed running, a responds at once
 	v := &peerUpstream{Upstream: newBalancer(t, origin.URL()), addr: a.rtspAddr()}
@@ -233,7 +233,7 @@ func TestIdleTimeout(t *testing.T) {
 	e := startEdge(t, edgeOptions(), newBalancer(t, origin.URL()))
 	others := edgetest.Watch(t, e.url+clockPath, "tcp")
 	waitPackets(t, 0, 30, others) // fills the GOP cache
-	shortIdle, _ := edgetest.Front(t, front.Options{Idle: idle}, e.Splitter, proxy.Open)
+	shortIdle, _ := edgetest.Front(t, front.Options{IdleTimeout: idle}, e.Splitter, proxy.Open)
 	short := *e
 	short.url = "rtsp://" + shortIdle.RTSPAddr().String()
 	play := func() (rawClient, string) {

@@ -26,7 +26,7 @@ func TestMode(t *testing.T) {
 	proxytest.TestMode(t, func(env proxy.Env) (proxy.Mode, error) {
 		o := edgeOptions()
 		o.Linger = 0
-		return splitter.New(o, env)
+		return newSplitter(o, env)
 	})
 }
 
@@ -352,12 +352,12 @@ func TestUpstreamLossStaysVisible(t *testing.T) {
 	proxytest.WaitFor(t, "the viewer detects the loss", func() bool { return w.Stats().Lost >= 3 })
 }
 
-// Viewers are disconnected when their source stays away for -splitter.wait.
+// Viewers are disconnected when their source stays away for -splitter.reconnect-timeout.
 func TestViewersAreDisconnectedAfterWait(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
 	o := edgeOptions()
-	o.Wait = 700 * time.Millisecond
+	o.ReconnectTimeout = 700 * time.Millisecond
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	tcp, udp := edgetest.Watch(t, e.url+clockPath, "tcp"), edgetest.Watch(t, e.url+clockPath, "udp")
 	waitPackets(t, 0, 10, tcp)

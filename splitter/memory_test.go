@@ -15,6 +15,7 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
 )
 
@@ -43,7 +44,7 @@ func (e *faultyEncoder) play(conn net.Conn) {
 			video.WriteNAL(rtp.H264, nal, uint32(n*46080), true, onChannel(0))
 		}
 		for i := 0; i < 4 && !e.noAudio.Load(); i++ {
-			audio.WriteAudio(frames.AAC, sample, uint32((4*n+i)*1024), onChannel(2))
+			audio.WriteAudio(media.AAC, sample, uint32((4*n+i)*1024), onChannel(2))
 		}
 		if _, err := conn.Write(out); err != nil {
 			return
@@ -83,7 +84,7 @@ func TestHeapIsFlat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var encoder faultyEncoder
 		o := edgeOptions()
-		o.Linger, o.Lag, o.Timeout = 24*time.Hour, 24*time.Hour, 24*time.Hour
+		o.Linger, o.WriteTimeout, o.Timeout = 24*time.Hour, 24*time.Hour, 24*time.Hour
 		camera := &pipeCamera{}
 		camera.serve(t, &scriptedOrigin{sdp: faultyEncoderSDP, play: encoder.play})
 		e := startPipeEdge(t, o, camera)

@@ -19,12 +19,10 @@ import (
 	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/transport/multicast"
-	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 )
 
-// Options are the splitter's flags. Each protocol declares its own flags; those without a field here have their
-// defaults in New.
+// Options are the splitter's flags. Each protocol declares its own flags.
 type Options struct {
 	// UDP is the address of the RTP and RTCP port pair for UDP viewers. The port must be even. Empty disables UDP.
 	UDP string // default :8000
@@ -54,13 +52,13 @@ type Options struct {
 	// Linger is how long a stream is still pulled from its origin after the last viewer leaves, so that a returning
 	// viewer needs no new origin connection.
 	Linger time.Duration // default 10s
-	// Wait is how long viewers stay connected while their source is down.
-	Wait time.Duration // default 30s
+	// ReconnectTimeout is how long viewers stay connected while their source is down.
+	ReconnectTimeout time.Duration // default 30s
 	// Failback is how long a source's preferred URL must deliver media before the stream returns to it from a backup.
 	// Zero stays with the backup while it works.
 	Failback time.Duration // default 30s
-	// Lag is how long a viewer may accept no data before it is disconnected.
-	Lag time.Duration // default 5s
+	// WriteTimeout is how long a viewer may accept no data before it is disconnected.
+	WriteTimeout time.Duration // default 5s
 	// Start selects what a new RTSP viewer gets first:
 	//
 	//   - instant: the GOP cache with compressed timestamps, so that the player is at the live edge at once
@@ -69,9 +67,9 @@ type Options struct {
 	//
 	// MPEG-TS and streams with several video tracks use burst instead of instant.
 	Start string // default instant
-	// Past limits the GOP caches of all feeds together; those of feeds without viewers are dropped first. Zero leaves
+	// GOPCache limits the GOP caches of all feeds together; those of feeds without viewers are dropped first. Zero leaves
 	// only the limit per feed. Other values must be at least 16 MiB, or new viewers might never get a keyframe.
-	Past proxy.Bytes // default 512MiB
+	GOPCache proxy.Bytes // default 512MiB
 	// Timeout is how long an origin may take for each response, and how long it may send no media. Describing a stream
 	// may take twice as long in total, and so may starting it.
 	Timeout time.Duration // default 5s
@@ -99,56 +97,30 @@ type Options struct {
 	Posters string
 	// EmbedSites lists the sites that may embed the players, separated by commas or spaces. Empty allows all.
 	EmbedSites string
-	// Part is the duration of an LL-HLS part. Shorter parts lower the latency and cost more requests. It should be at
-	// least three round-trip times.
-	Part time.Duration // default 300ms
-	// Window is the duration of a live HLS playlist, which always has at least seven segments.
-	Window time.Duration // default 14s
-	// HLSMemory bounds the media that one stream's live HLS and DASH hold. Zero means 256 MiB, or 2 MiB per second
-	// of Window if that is more.
-	HLSMemory proxy.Bytes
-	// Decoder is the program that converts keyframes to JPEG. It must accept ffmpeg's arguments. Empty disables JPEG
+	// FFmpeg is the program that converts keyframes to JPEG. It must accept ffmpeg's arguments. Empty disables JPEG
 	// snapshots.
-	Decoder string // default ffmpeg
-	// AudioConversions limits the processes of Decoder that convert audio. 0 turns conversion off, and -1 derives the
+	FFmpeg string // default ffmpeg
+	// AudioConversions limits the processes of FFmpeg that convert audio. 0 turns conversion off, and -1 derives the
 	// limit from the host's cores and memory.
 	AudioConversions int // default -1
-	// WebRTC enables the routes of WHEP and WHIP. Package front must then serve the listener "webrtc".
-	WebRTC bool
-	// WebRTCAddress lists the hosts, each with an optional port, at which peers reach that listener. They are separated
-	// by commas or spaces. If it is empty, they are the addresses of this machine.
-	WebRTCAddress string
-	// ICEServers lists the STUN and TURN servers that WebRTC clients are told of, separated by commas or spaces.
-	ICEServers string
-	// SRTLatency is how long a lost packet is waited for on the connections of -srt, unless the client asks for more.
-	SRTLatency time.Duration // default 120ms
-	// SRTPassphrases lists the passphrases of -srt as PATH=PASSPHRASE, separated by white space.
-	SRTPassphrases string
+	// protocols holds the flags that the protocols declare.
+	protocols *protocol.Flags
 }
 
-// Flags declares the splitter's flags. It is a proxy.ModeRegistrar.
-func Flags(fs *flag.FlagSet) proxy.ModeBuilder {
-	build := BuiltinFlags(fs)
-	return func(env proxy.Env) (proxy.Mode, error) {
-		return build(builtin.Unwrap(env), vod.LibraryOf(env.Upstream))
-	}
-}
-
-// BuiltinFlags is Flags for an edge that passes all dependencies explicitly. The library may be nil.
-func BuiltinFlags(fs *flag.FlagSet) func(builtin.Env, *VODLibrary) (proxy.Mode, error) {
-	o := &Options{}
-	o.Past, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30
+// Flags declares the splitter's flags. The library that its result gets may be nil.
+func Flags(fs *flag.FlagSet) func(builtin.Env, *VODLibrary) (proxy.Mode, error) {
+	o := &Options{protocols: new(protocol.Flags)}
+	o.GOPCache, o.TimeshiftDisk = proxy.Bytes(max(host.Budget(512<<20), flow.MinCacheBytes)), 10<<30
 	o.declareInputFlags(fs)
 	o.declareOutputFlags(fs)
 	o.declareTimeshiftFlags(fs)
 	batchFrom := fs.Uint("splitter.batch-from", 16,
 		"`number` of RTMP and RTSP inputs from which their reads are batched, which saves CPU and adds about 8ms. "+
 			"0 never batches")
-	var protocols protocol.Flags
-	protocols.Declare(fs)
+	o.protocols.Declare(fs)
 	return func(env builtin.Env, library *VODLibrary) (proxy.Mode, error) {
 		if env.Dry {
-			return nil, o.validate(&protocols)
+			return nil, o.Validate()
 		}
 		if f := fs.Lookup("origin.strict"); f != nil { // declared by the origins, and shared with the relay
 			o.Strict = f.Value.String() == "true"
@@ -168,7 +140,7 @@ func BuiltinFlags(fs *flag.FlagSet) func(builtin.Env, *VODLibrary) (proxy.Mode, 
 		}
 		o.rules = httprule.Of(fs)
 		tcp.SetBatchThreshold(int(min(*batchFrom, math.MaxInt32)))
-		return newSplitter(*o, &protocols, env, library)
+		return newSplitter(*o, env, library)
 	}
 }
 
@@ -182,7 +154,7 @@ func (o *Options) declareInputFlags(fs *flag.FlagSet) {
 			"/cam/door=/cam/door-main,/cam/door-sub or '/live/*=/live/*_{1080,720,360}'; repeatable")
 	fs.DurationVar(&o.Linger, "splitter.linger", 10*time.Second,
 		"how long a stream is still pulled after its last viewer has left")
-	fs.DurationVar(&o.Wait, "splitter.wait", 30*time.Second,
+	fs.DurationVar(&o.ReconnectTimeout, "splitter.reconnect-timeout", 30*time.Second,
 		"how long viewers stay connected while their source is down")
 	fs.DurationVar(&o.earlyTimeout, "splitter.early-timeout", time.Minute,
 		"how long an RTMP or FLV viewer waits for a stream to start at an RTMP origin; 0 refuses it like other viewers")
@@ -209,16 +181,16 @@ func (o *Options) declareOutputFlags(fs *flag.FlagSet) {
 		"IP time-to-live of multicast packets. 1 keeps them on the local network")
 	fs.StringVar(&o.MulticastInterface, "splitter.multicast-interface", "",
 		"`name` of the network interface for multicast. Empty uses the routing table")
-	fs.Var((*pushList)(&o.Push), "splitter.push",
+	fs.Var((*pushList)(&o.Push), "push",
 		"`PATH=URL` sends a stream continuously, such as /live/cam=udp://239.1.1.1:5004; repeatable. rtmp://, "+
 			"rtmps:// and srt:// publish to a server, also from /live/* to a URL with a *. udp:// is MPEG-TS and "+
 			"rtp:// is MPEG-TS in RTP. "+protocol.PushOptions().Usage())
-	fs.DurationVar(&o.Lag, "splitter.lag", 5*time.Second,
+	fs.DurationVar(&o.WriteTimeout, "splitter.write-timeout", 5*time.Second,
 		"how long a viewer may accept no data before it is disconnected")
 	fs.StringVar(&o.Start, "splitter.start", flow.StartInstant,
 		"`instant|burst|keyframe` selects how a new RTSP viewer starts. instant sends the GOP cache fast-forwarded "+
 			"to the live edge, burst sends it with its original timestamps, and keyframe waits for the next keyframe")
-	fs.Var(&o.Past, "splitter.past",
+	fs.Var(&o.GOPCache, "gop-cache",
 		"memory limit in `bytes` for the GOP caches of all streams, at least 16MiB. 0 leaves only the limit of "+
 			"16MiB per stream")
 	fs.StringVar(&o.Index, "front.index", "on",
@@ -230,7 +202,7 @@ func (o *Options) declareOutputFlags(fs *flag.FlagSet) {
 	fs.Var((*entryList)(&o.EmbedSites), "front.embed-site",
 		"a `site` whose pages may embed the players, such as https://example.com or *.example.com; repeatable. "+
 			"Without one, all may")
-	fs.StringVar(&o.Decoder, "splitter.decoder", "ffmpeg",
+	fs.StringVar(&o.FFmpeg, "ffmpeg", "ffmpeg",
 		"path of the ffmpeg `program` that makes snapshot.jpg, and converts audio that would not play")
 	fs.IntVar(&o.AudioConversions, "splitter.audio-conversions", -1,
 		"maximum `number` of ffmpeg processes that convert audio. 0 turns conversion off, and -1 allows 10 per core, "+
@@ -250,17 +222,6 @@ func (o *Options) declareTimeshiftFlags(fs *flag.FlagSet) {
 	fs.Var((*entryList)(&o.TimeshiftExport), "timeshift.export",
 		"`PATH=DIRECTORY` writes each broadcast of the time-shifted streams at and below PATH to a file that stays, "+
 			"when it ends and hourly, such as /live/=/var/lib/weir/events; repeatable")
-}
-
-// protocolFlags returns the defaults of the protocols' flags, with the values for which Options has a field.
-func (o *Options) protocolFlags() *protocol.Flags {
-	var f protocol.Flags
-	f.Declare(flag.NewFlagSet("", flag.ContinueOnError))
-	f.HLS.Part, f.HLS.Window, f.HLS.Memory = o.Part, o.Window, o.HLSMemory
-	f.SRT.Latency, f.SRT.Passphrases = o.SRTLatency, o.SRTPassphrases
-	f.WebRTC.Addresses, f.WebRTC.ICEServers = o.WebRTCAddress, o.ICEServers
-	f.WebRTC.IsEnabled = func() bool { return o.WebRTC }
-	return &f
 }
 
 // An entryList is a repeatable flag.
@@ -297,10 +258,8 @@ func (l *pushList) Set(s string) error { return (*entryList)(l).Set(s) }
 func (*pushList) Options() pathrule.Options { return protocol.PushOptions() }
 
 // Validate returns all invalid options in one error, each with the name of its flag.
-func (o *Options) Validate() error { return o.validate(o.protocolFlags()) }
-
-func (o *Options) validate(protocols *protocol.Flags) error {
-	errs := []error{protocols.Validate(), o.validateTimeshift(), o.validateExport()}
+func (o *Options) Validate() error {
+	errs := []error{o.protocols.Validate(), o.validateTimeshift(), o.validateExport()}
 	bad := func(flag string, v any, want string) {
 		errs = append(errs, fmt.Errorf("%s %v: must be %s", flag, v, want))
 	}
@@ -327,20 +286,20 @@ func (o *Options) validate(protocols *protocol.Flags) error {
 	if o.earlyTimeout < 0 {
 		bad("-splitter.early-timeout", o.earlyTimeout, "0 or more")
 	}
-	if o.Wait < 0 {
-		bad("-splitter.reconnect-timeout", o.Wait, "0 or more")
+	if o.ReconnectTimeout < 0 {
+		bad("-splitter.reconnect-timeout", o.ReconnectTimeout, "0 or more")
 	}
 	if o.Failback != 0 && o.Failback < 100*time.Millisecond {
 		bad("-splitter.failback", o.Failback, "0, or 100ms or more")
 	}
-	if o.Lag < 100*time.Millisecond {
-		bad("-splitter.write-timeout", o.Lag, "100ms or more")
+	if o.WriteTimeout < 100*time.Millisecond {
+		bad("-splitter.write-timeout", o.WriteTimeout, "100ms or more")
 	}
 	if o.Timeout < 100*time.Millisecond {
 		bad("-splitter.timeout", o.Timeout, "100ms or more")
 	}
-	if o.Past != 0 && o.Past < flow.MinCacheBytes {
-		bad("-gop-cache", o.Past, "0, or 16MiB or more")
+	if o.GOPCache != 0 && o.GOPCache < flow.MinCacheBytes {
+		bad("-gop-cache", o.GOPCache, "0, or 16MiB or more")
 	}
 	switch o.Start {
 	case flow.StartInstant, flow.StartBurst, flow.StartKeyframe:

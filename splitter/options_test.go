@@ -9,7 +9,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/protocol"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 )
 
 // checkErrorContains checks that the text of err contains all the words.
@@ -22,21 +23,26 @@ func checkErrorContains(t *testing.T, err error, words ...string) {
 	}
 }
 
+func testEnv(t *testing.T) builtin.Env {
+	return builtin.Env{Env: proxytest.Env(t), Origins: proxy.NoOrigins{}, Uplink: uplink.New()}
+}
+
 // buildFromFlags parses args and returns the mode that they configure.
 func buildFromFlags(t *testing.T, args ...string) (proxy.Mode, error) {
 	t.Helper()
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
+	fs.String("webrtc", "", "") // a flag of the front
 	mode := Flags(fs)
 	if err := fs.Parse(args); err != nil {
 		t.Fatal(err)
 	}
-	return mode(proxytest.Env(t))
+	return mode(testEnv(t), nil)
 }
 
 // Validate reports all invalid values at once, each with its flag.
 func TestValidate(t *testing.T) {
-	aliases := map[string]string{"-splitter.wait": "-splitter.reconnect-timeout",
-		"-splitter.lag": "-splitter.write-timeout", "-splitter.past": "-gop-cache"}
+	aliases := map[string]string{"-splitter.reconnect-timeout": "-splitter.reconnect-timeout",
+		"-splitter.write-timeout": "-splitter.write-timeout", "-gop-cache": "-gop-cache"}
 	f := func(flag, value string) {
 		t.Helper()
 		_, err := buildFromFlags(t, "-splitter.udp=", flag, value)
@@ -46,18 +52,18 @@ func TestValidate(t *testing.T) {
 		}
 	}
 	f("-splitter.linger", "-1s")
-	f("-splitter.wait", "-1ns")
-	f("-splitter.lag", "99ms")
+	f("-splitter.reconnect-timeout", "-1ns")
+	f("-splitter.write-timeout", "99ms")
 	f("-splitter.timeout", "0s")
 	f("-splitter.transport", "quic")
 	f("-splitter.start", "now")
-	f("-splitter.past", "1KiB")
-	f("-splitter.past", "16383KiB")
+	f("-gop-cache", "1KiB")
+	f("-gop-cache", "16383KiB")
 	f("-splitter.hls-part", "99ms")
 	f("-splitter.hls-part", "3s")
 	f("-splitter.hls-window", "-1s")
 
-	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.wait=-1s", "-splitter.lag=0",
+	_, err := buildFromFlags(t, "-splitter.linger=-1s", "-splitter.reconnect-timeout=-1s", "-splitter.write-timeout=0",
 		"-splitter.timeout=1ms", "-splitter.transport=")
 	checkErrorContains(t, err, "-splitter.linger", "-splitter.reconnect-timeout", "-splitter.write-timeout",
 		"-splitter.timeout", "-splitter.transport")
@@ -71,47 +77,48 @@ func TestFlags(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Options{
-		earlyTimeout: time.Minute,
-		startTimeout: 10 * time.Second,
-		burstTimeout: 15 * time.Second,
-		Wait:         30 * time.Second, Failback: 30 * time.Second, Lag: 5 * time.Second,
-		Start: "instant", Past: 512 << 20,
+		earlyTimeout:     time.Minute,
+		startTimeout:     10 * time.Second,
+		burstTimeout:     15 * time.Second,
+		ReconnectTimeout: 30 * time.Second, Failback: 30 * time.Second, WriteTimeout: 5 * time.Second,
+		Start: "instant", GOPCache: 512 << 20,
 		Timeout: 5 * time.Second, Transport: "auto", Index: "on", MulticastTTL: 1,
-		Decoder: "ffmpeg", AudioConversions: -1, TimeshiftDisk: 10 << 30}
-	if got := m.(*Splitter).opt; got != want {
+		FFmpeg: "ffmpeg", AudioConversions: -1, TimeshiftDisk: 10 << 30}
+	got := m.(*Splitter).opt
+	want.protocols = got.protocols
+	if got != want {
 		t.Errorf("options %+v, want %+v", got, want)
 	}
-	var f protocol.Flags
-	f.Declare(flag.NewFlagSet("", flag.ContinueOnError))
+	f := got.protocols
 	if f.HLS.Part != 300*time.Millisecond || f.HLS.Window != 14*time.Second || f.SRT.Latency != 120*time.Millisecond {
 		t.Errorf("the protocols' defaults are %+v", f)
 	}
 	for _, past := range []string{"0", "16MiB"} {
-		if _, err := buildFromFlags(t, "-splitter.udp=", "-splitter.past", past); err != nil {
+		if _, err := buildFromFlags(t, "-splitter.udp=", "-gop-cache", past); err != nil {
 			t.Error(err)
 		}
 	}
 	var o Options
+	o.SetProtocolFlags()
 	if err := o.Validate(); err == nil {
 		t.Error("the zero Options are valid")
 	}
 }
 
-// The fields of Options for HLS, SRT and WebRTC reach those protocols.
+// The flags for HLS, SRT and WebRTC reach those protocols.
 func TestProtocolOptions(t *testing.T) {
-	o := Options{
-		Part: 1, Window: -1, HLSMemory: 1, SRTLatency: 1, SRTPassphrases: "/=short", ICEServers: "stun",
-	}
-	checkErrorContains(t, o.Validate(), "-splitter.hls-part", "-splitter.hls-window", "-splitter.hls-memory",
+	_, err := buildFromFlags(t, "-splitter.hls-part=1ns", "-splitter.hls-window=-1ns", "-splitter.hls-memory=1",
+		"-srt.latency=1ns", "-srt.passphrase=/=short", "-webrtc.ice-server=stun")
+	checkErrorContains(t, err, "-splitter.hls-part", "-splitter.hls-window", "-splitter.hls-memory",
 		"-srt.latency", "-srt.passphrase", "-webrtc.ice-server")
-	o = Options{Lag: time.Second, Timeout: time.Second, Start: "instant", Transport: "tcp", WebRTCAddress: "0.0.0.0"}
-	checkErrorContains(t, o.Validate(), "-webrtc.address")
-	o.WebRTCAddress = ""
-	for _, o.WebRTC = range []bool{false, true} {
-		s, err := New(o, proxytest.Env(t))
+	_, err = buildFromFlags(t, "-webrtc.address=0.0.0.0")
+	checkErrorContains(t, err, "-webrtc.address")
+	for listener, want := range map[string]bool{"": false, ":8189": true} {
+		m, err := buildFromFlags(t, "-splitter.udp=", "-webrtc="+listener)
 		proxytest.Must(t, err)
-		if _, isServed := s.Protocols()["webrtc"]; isServed != o.WebRTC {
-			t.Errorf("with WebRTC %v, the protocols are %v", o.WebRTC, s.Protocols())
+		protocols := m.(*Splitter).Protocols()
+		if _, isServed := protocols["webrtc"]; isServed != want {
+			t.Errorf("with -webrtc %q, the protocols are %v", listener, protocols)
 		}
 	}
 }
@@ -137,7 +144,7 @@ func TestRTPPortsNeedTheRTSPListener(t *testing.T) {
 		build := Flags(fs)
 		proxytest.Must(t, fs.Lookup("splitter.udp").Value.Set(anyPort)) // as its default
 		proxytest.Must(t, fs.Parse(args))
-		mode, err := build(proxytest.Env(t))
+		mode, err := build(testEnv(t), nil)
 		proxytest.Must(t, err)
 		ports := mode.(*Splitter).env.UDP
 		defer ports.Close()

@@ -23,7 +23,6 @@ import (
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/front"
 	"weir/proxy/server/origintest"
-	"weir/splitter"
 	"weir/splitter/internal/live"
 )
 
@@ -47,8 +46,9 @@ func (s buggySource) Open(context.Context) (live.Source, error) {
 
 type buggyStream struct{ source buggySource }
 
-func (s buggyStream) Description() *sdp.Session { s.source.fail("Description"); return s.source.desc }
-func (s buggyStream) Close()                    { s.source.fail("Close") }
+func (s buggyStream) Description() *sdp.Session   { s.source.fail("Description"); return s.source.desc }
+func (buggyStream) Features() live.SourceFeatures { return live.SourceFeatures{} }
+func (s buggyStream) Close()                      { s.source.fail("Close") }
 
 func (s buggyStream) Run(context.Context, live.Sink) error {
 	s.source.fail("Run")
@@ -58,8 +58,8 @@ func (s buggyStream) Run(context.Context, live.Sink) error {
 // startEdgeWithLog runs an edge for RTSP and HTTP that logs to log.
 func startEdgeWithLog(t *testing.T, log *zap.Logger, up proxy.Upstream, gate proxy.Admitter) *edge {
 	o := edgeOptions()
-	o.Wait = 0
-	s, err := splitter.New(o, proxy.Env{
+	o.ReconnectTimeout = 0
+	s, err := newSplitter(o, proxy.Env{
 		Next: proxy.Refuse, Upstream: up, Gate: gate, Peers: proxy.Alone, Log: log, Metrics: prometheus.NewRegistry(),
 	})
 	proxytest.Must(t, err)

@@ -27,7 +27,7 @@ func newHub(o Options, env *protocol.Dependencies, pull live.PullFunc) *publish.
 	return publish.NewHub(publish.Config{
 		Rules: rules, IsAsset: isAsset, Pull: pull, Open: protocol.Open, Gate: env.Gate, Upstream: env.Upstream,
 		Neighbors: env.Neighbors, Log: env.Log, Metrics: env.Metrics, ConnectOrigin: protocol.ConnectOrigin,
-		Timeout: o.Timeout, ReconnectTimeout: o.Wait, FailbackDelay: o.Failback, Strict: o.Strict,
+		Timeout: o.Timeout, ReconnectTimeout: o.ReconnectTimeout, FailbackDelay: o.Failback, Strict: o.Strict,
 		Recorder: env.Recorder, Origins: env.Origins,
 	})
 }
@@ -60,6 +60,9 @@ func (s *Splitter) ForwardedPublishers() []ForwardedPublisher { return s.env.Pub
 func (s *Splitter) SetForwardedBy(process string, all []ForwardedPublisher) {
 	s.env.Publishers.SetForwardedBy(process, all)
 }
+
+// AcceptsPublishers reports whether an encoder may publish path.
+func (s *Splitter) AcceptsPublishers(path string) bool { return s.env.Router.AcceptsPublishers(path) }
 
 // DisconnectPublisher ends the publisher with the given ID, and reports whether there is one.
 func (s *Splitter) DisconnectPublisher(id string) bool { return s.env.Publishers.Disconnect(id) }

@@ -17,7 +17,7 @@ import (
 
 // pushRules returns the valid values of -push in fs, which Flags has declared.
 func pushRules(fs *flag.FlagSet) []push.Rule {
-	rules, _ := protocol.ParsePushes(string(*fs.Lookup("splitter.push").Value.(*pushList)))
+	rules, _ := protocol.ParsePushes(string(*fs.Lookup("push").Value.(*pushList)))
 	return rules
 }
 

@@ -1,13 +1,11 @@
 package splitter_test
 
 import (
-	"bytes"
 	"fmt"
 	"strings"
 	"testing"
 
 	"weir/proxy"
-	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/origintest"
@@ -92,7 +90,7 @@ func TestQueryIsPassedToPeer(t *testing.T) {
 			t.Errorf("edge %s has the feeds %+v, want one with the query", name, fs)
 		}
 	}
-	o.Ignore = "*" // like an older version, which ignores queries
+	o.Ignore = "*"
 	old := startPeer(t, o, newBalancer(t, origin.URL()), proxy.Alone)
 	d := startEdge(t, edgeOptions(), &peerUpstream{
 		Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.url, "rtsp://"),
@@ -102,23 +100,5 @@ func TestQueryIsPassedToPeer(t *testing.T) {
 	}
 	if got := d.feedStatus(clockPath).Origin; got == "edge a" {
 		t.Error("the feed is pulled from a peer that ignores its query")
-	}
-}
-
-// An older release confirms the parameters of a virtual host as a query, and serves the origin's own host.
-func TestOlderPeerDoesNotServeAVirtualHost(t *testing.T) {
-	t.Parallel()
-	const query = "weir-host=a.test"
-	old := &scriptedOrigin{}
-	old.override = func(req *wire.Request) []byte {
-		return bytes.Replace(old.defaultResponse(req), []byte("\r\n"), []byte("\r\nWeir-Query: "+query+"\r\n"), 1)
-	}
-	origin := edgetest.Origin(t, origintest.Options{})
-	e := startEdge(t, edgeOptions(), &peerUpstream{
-		Upstream: newBalancer(t, origin.URL()), addr: strings.TrimPrefix(old.start(t).url, "rtsp://"),
-	})
-	proxytest.Must(t, e.OpenFeed(t.Context(), clockPath, query))
-	if n := origin.Counts().Requests["DESCRIBE"]; n != 1 {
-		t.Errorf("%d DESCRIBEs at the origin, want 1", n)
 	}
 }

@@ -25,12 +25,13 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 		return proxy.Env{Next: next, Upstream: newBalancer(t, origin.URL()), Gate: proxy.Open, Peers: proxy.Alone,
 			Log: proxytest.Logger(t), Metrics: prometheus.NewRegistry()}
 	}
-	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env(proxy.Refuse))
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, WriteTimeout: proxytest.Timeout},
+		builtinEnv(env(proxy.Refuse)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	proxytest.Background(t, r.Run)
-	s, err := splitter.New(edgeOptions(), env(r))
+	s, err := newSplitter(edgeOptions(), env(r))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,13 +55,13 @@ func TestRecordingCostsOneConnection(t *testing.T) {
 func TestRecordingIsPulledOnce(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{})
-	library, err := vod.New(vod.Options{Titles: []string{"/library/*=" + origin.URL() + "/vod/*"}},
+	library, err := vod.New(vod.Options{Mounts: []string{"/library/*=" + origin.URL() + "/vod/*"}},
 		&proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
-	s, err := splitter.New(edgeOptions(), proxy.Env{
+	s, err := splitter.New(edgeOptions(), builtinEnv(proxy.Env{
 		Next: proxy.Refuse, Upstream: library, Gate: proxy.Open, Peers: proxy.Alone, Log: proxytest.Logger(t),
 		Metrics: prometheus.NewRegistry(),
-	})
+	}), library)
 	proxytest.Must(t, err)
 	proxytest.Background(t, s.Run)
 	f, _ := edgetest.Front(t, front.Options{}, s, proxy.Open)

@@ -42,7 +42,7 @@ func startGuardedEdge(t *testing.T, upstream proxy.Upstream, next proxy.Handler,
 	extendTimeouts(e.Splitter, edgeOptions())
 	e.SetFileTimeout(proxytest.Timeout)
 	e.stopSplitter = proxytest.Background(t, e.Splitter.Run)
-	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, gate.Wrap(e.Splitter), gate)
+	f, stop := edgetest.Front(t, front.Options{HTTP: "127.0.0.1:0"}, gate.Wrap(e.Splitter, e.Splitter), gate)
 	e.stopFront = stop
 	return e, "http://" + f.HTTPAddr().String()
 }
@@ -173,7 +173,7 @@ func TestGrantCoversSuffixFormsButNotFiles(t *testing.T) {
 func TestChannelChangeWithOneSlot(t *testing.T) {
 	t.Parallel()
 	_, url := startGuardedEdge(t, newBalancer(t, edgetest.Origin(t, origintest.Options{}).URL()), &fileMode{},
-		"-admission.per-client=1", "-admission.window=1h")
+		"-admission.per-client=1", "-admission.session-timeout=1h")
 	expect := func(target string, want int) *http.Response {
 		t.Helper()
 		res := get(t, url+target)

@@ -37,7 +37,7 @@ func TestByeWhenFeedEnds(t *testing.T) {
 	t.Parallel()
 	origin := edgetest.Origin(t, origintest.Options{Live: []string{"/live/other"}})
 	o := edgeOptions()
-	o.Wait = 100 * time.Millisecond
+	o.ReconnectTimeout = 100 * time.Millisecond
 	e := startEdge(t, o, newBalancer(t, origin.URL()))
 	var feeds [][]*edgetest.Watcher
 	for _, path := range []string{clockPath, "/live/other"} {

@@ -19,7 +19,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/policy/search"
 	"weir/proxy/sys/moment"
 	"weir/proxy/traffic/builtin"
 	"weir/splitter/internal/input/publish"
@@ -37,7 +36,6 @@ import (
 	"weir/splitter/internal/timeshift/export"
 	"weir/splitter/internal/transport/multicast"
 	"weir/splitter/internal/transport/netio"
-	"weir/splitter/internal/vod"
 	"weir/splitter/internal/web"
 )
 
@@ -57,14 +55,10 @@ type Splitter struct {
 }
 
 var (
-	_ proxy.Mode                = (*Splitter)(nil)
-	_ proxy.LivenessChecker     = (*Splitter)(nil)
-	_ proxy.Resolver            = (*Splitter)(nil)
-	_ proxy.LadderResolver      = (*Splitter)(nil)
-	_ proxy.ExtendedFastHandler = (*Splitter)(nil)
-	_ proxy.ProtocolProvider    = (*Splitter)(nil)
-	_ proxy.UpgradeReleaser     = (*Splitter)(nil)
-	_ proxy.AdminProvider       = (*Splitter)(nil)
+	_ proxy.Mode            = (*Splitter)(nil)
+	_ proxy.LivenessChecker = (*Splitter)(nil)
+	_ proxy.Resolver        = (*Splitter)(nil)
+	_ proxy.FastHandler     = (*Splitter)(nil)
 )
 
 // The types of Splitter.Status.
@@ -73,30 +67,21 @@ type (
 	Status = live.Status
 	// FeedStatus describes a live stream, or a VOD asset that is played over RTSP.
 	FeedStatus = live.FeedStatus
-	// ViewerStatus describes one viewer.
-	ViewerStatus = live.ViewerStatus
 	// ReceptionStatus summarizes a viewer's RTCP receiver reports.
 	ReceptionStatus = live.ReceptionStatus
-	// GroupStatus describes the multicast group of a feed.
-	GroupStatus = live.MulticastGroupStatus
-	// PushStatus describes one push target.
-	PushStatus = live.PushStatus
 )
 
-// New returns a splitter, and binds its UDP ports.
-func New(o Options, node proxy.Env) (*Splitter, error) {
-	return newSplitter(o, o.protocolFlags(), builtin.Unwrap(node), vod.LibraryOf(node.Upstream))
-}
-
-func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VODLibrary) (*Splitter, error) {
-	if err := o.validate(flags); err != nil {
+// newSplitter returns a splitter, and binds its UDP ports.
+func newSplitter(o Options, node builtin.Env, library *VODLibrary) (*Splitter, error) {
+	if err := o.Validate(); err != nil {
 		return nil, err
 	}
 	node.Log = node.Log.Named("splitter")
 	env := &protocol.Dependencies{
-		Env: node, Admin: newAdminMux(), Elector: election.NewSenderElector(node.Peers), Decoder: ffmpeg.NewDecoder(o.Decoder),
-		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.Lag, ReconnectTimeout: o.Wait,
-		Linger: o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.Decoder), o.AudioConversions, node.Metrics),
+		Env: node, Elector: election.NewSenderElector(node.Peers), Decoder: ffmpeg.NewDecoder(o.FFmpeg),
+		Losses: netio.NewUDPDropCounters(node.Metrics), Start: o.Start, WriteTimeout: o.WriteTimeout,
+		ReconnectTimeout: o.ReconnectTimeout,
+		Linger:           o.Linger, Converters: ffmpeg.NewPool(ffmpeg.Find(o.FFmpeg), o.AudioConversions, node.Metrics),
 		HasRelay: !o.lacksRelay, VOD: library,
 	}
 	env.Rules.Store(o.rules)
@@ -104,12 +89,13 @@ func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VO
 	if err := setUpUDP(env, o, pushes); err != nil {
 		return nil, err
 	}
-	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.Past))}
+	s := &Splitter{opt: o, env: env, pool: flow.NewFanoutPool(runtime.GOMAXPROCS(0), int64(o.GOPCache))}
 	s.pool.SetLogger(env.Log)
 	s.puller = s.newPuller()
 	env.Publishers = newHub(o, env, s.puller.Pull)
 	feeds := live.RegistryConfig{
-		Pull: env.Publishers.Pull, Check: s.puller.Check, Publishing: env.Publishers, Converters: env.Converters,
+		Pull: env.Publishers.Pull, Check: s.puller.Check, Recheck: s.puller.Recheck,
+		Publishing: env.Publishers, Converters: env.Converters,
 		Pool: s.pool, Upstream: env.Upstream, Peers: env.Peers, Log: env.Log, Metrics: env.Metrics,
 		Neighbors: env.Neighbors, Linger: o.Linger, IgnoreQuery: proxy.ParseQueryFilter(o.Ignore, ""),
 		PastQuery: timeshift.Parameters, StableSSRC: env.Multicast != nil || len(pushes) > 0, Rules: env.Rules.Load,
@@ -118,10 +104,9 @@ func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VO
 	}
 	s.listing = publish.NewListing(env.Publishers, env.Peers)
 	router := web.Config{
-		Gate: env.Gate, Next: env.Next, Log: env.Log, Index: o.Index != "off",
+		Gate: env.Gate, Next: env.Next, NextFast: env.NextFast, Log: env.Log, Index: o.Index != "off",
 		IsVOD: func(string) bool { return false }, Publishing: s.listing,
 	}
-	router.LocalFiles, _ = env.Origins.(search.LocalFiles)
 	router.Posters, _ = web.ParsePosters(o.Posters) // both have been validated
 	router.EmbedSites, _ = web.ParseEmbedSites(o.EmbedSites)
 	if env.VOD != nil {
@@ -148,7 +133,7 @@ func newSplitter(o Options, flags *protocol.Flags, node builtin.Env, library *VO
 	router.Feeds, env.Publishers.Feeds = env.Feeds, env.Feeds
 	router.Timeshift = env.Timeshift
 	env.Router = web.NewRouter(router)
-	s.servers = protocol.NewServers(env, flags)
+	s.servers = protocol.NewServers(env, o.protocols)
 	s.servers.Pushes.SetConfigured(pushes)
 	return s, nil
 }
@@ -159,7 +144,7 @@ func (s *Splitter) newPuller() *pull.Puller {
 		return s.servers.Open(ctx, l, with) // the servers are made later
 	}
 	return pull.New(pull.Config{
-		Open: open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.Wait,
+		Open: open, Transport: live.Transport(o.Transport), Timeout: o.Timeout, ReconnectTimeout: o.ReconnectTimeout,
 		StartTimeout: o.startTimeout, FailbackDelay: o.Failback, Strict: o.Strict, HasAccessRules: s.hasAccessRules,
 		OriginOf:     func(k live.StreamKey) func(string) bool { return s.env.Publishers.OriginOf(k) },
 		BurstTimeout: o.burstTimeout,
@@ -168,8 +153,7 @@ func (s *Splitter) newPuller() *pull.Puller {
 
 // hasAccessRules reports whether an anonymous viewer is refused any path.
 func (s *Splitter) hasAccessRules() bool {
-	gate, ok := s.env.Gate.(proxy.PathAuthorizer)
-	return ok && !gate.May(&proxy.Viewer{}, "/") || s.env.Rules.Load().CanDeny()
+	return !s.env.Gate.May(&proxy.Viewer{}, "/") || s.env.Rules.Load().CanDeny()
 }
 
 // setUpUDP fills in the multicast groups and the unicast sockets.
@@ -235,10 +219,10 @@ func (s *Splitter) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) {
 // Listeners returns the listeners of the splitter's protocols other than HTTP and RTSP.
 func Listeners() []proxy.ListenerSpec { return protocol.Listeners() }
 
-// Protocols implements proxy.ProtocolProvider.
+// Protocols returns the servers by proxy.ListenerSpec.Protocol.
 func (s *Splitter) Protocols() map[string]proxy.ProtocolServer { return s.servers.ByProtocol }
 
-// Yield implements proxy.UpgradeReleaser.
+// Yield releases what the new process of an upgrade needs, and returns once that process can take it.
 func (s *Splitter) Yield() {
 	s.env.Publishers.Yield()
 	s.servers.Pushes.Yield()
@@ -250,9 +234,6 @@ func (s *Splitter) Yield() {
 
 // Hit implements proxy.FastHandler.
 func (s *Splitter) Hit(p *proxy.FastRequest) *proxy.FastResponse { return s.env.Router.Hit(p) }
-
-// ExtendedHandler implements proxy.ExtendedFastHandler.
-func (s *Splitter) ExtendedHandler() proxy.FastHandler { return s }
 
 // Resolve implements proxy.Resolver.
 func (s *Splitter) Resolve(method, path string) proxy.Route {
@@ -299,15 +280,22 @@ func (s *Splitter) OwnPulls() map[string]bool {
 }
 
 // Leave hands the streams that this edge pulls, and their HLS and DASH segments, over to other edges of the cluster.
-// It returns when that is done, after ten seconds at most. Viewers stay connected.
-func (s *Splitter) Leave(ctx context.Context) { s.env.Feeds.Leave(ctx) }
+// It returns when that is done, after twelve seconds at most. Viewers stay connected.
+func (s *Splitter) Leave(ctx context.Context) {
+	s.ReleaseExclusive(ctx)
+	s.env.Feeds.Leave(ctx)
+}
+
+// ReleaseExclusive closes the sessions at sources that allow no second one, and leaves them to the next edge or
+// process. The old process of an upgrade calls it when its last viewer has left.
+func (s *Splitter) ReleaseExclusive(ctx context.Context) { s.env.Feeds.ReleaseExclusive(ctx) }
 
 // LeaveShared is Leave for the old process of an upgrade. It hands over only the published streams and ladders that
 // other edges have too, and returns after three seconds at most.
 func (s *Splitter) LeaveShared(ctx context.Context) { s.env.Feeds.LeaveShared(ctx) }
 
 // AwaitNewProcess waits until the new process of an upgrade has fetched the HLS and DASH segments of all streams that
-// have players, for ten seconds at most.
+// have players, and has its own sessions at the sources, for ten seconds at most.
 func (s *Splitter) AwaitNewProcess(ctx context.Context) { s.env.Feeds.AwaitNewProcess(ctx) }
 
 // Segments returns a function that writes a stream's HLS and DASH segments for the new process of an upgrade, which
@@ -318,20 +306,6 @@ func (s *Splitter) Segments(id string) func(io.Writer) error {
 		return o.Transfer
 	}
 	return s.servers.States[id]
-}
-
-// Admin implements proxy.AdminProvider:
-//
-//	GET /picture/PATH   the latest keyframe of a running stream as an MP4 file, or 404; it starts no pull
-func (s *Splitter) Admin() http.Handler { return s.env.Admin }
-
-func newAdminMux() *http.ServeMux {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) {
-		w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-		io.WriteString(w, "GET picture/PATH    the latest keyframe of a running stream, as MP4\n") //nolint:errcheck
-	})
-	return mux
 }
 
 // FanoutDelay returns how long live media has been waiting to be sent. s may be nil.

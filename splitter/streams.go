@@ -12,7 +12,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/protocol"
 	"weir/splitter/internal/protocol/snapshot"
@@ -63,12 +63,19 @@ const (
 	testTracksTimeout = 2 * time.Second
 )
 
+// A TrialUpstream is a balancer of its own for the source that is being tested.
+type TrialUpstream interface {
+	proxy.Upstream
+	proxy.Origins
+	stream.Catalog
+	Uplink() *uplink.Scheduler
+}
+
 // TestSource pulls path from an upstream until it has a frame, the source fails, or ctx is done. The pull has a
 // registry of its own, so it appears in no status, metric or event.
-func (s *Splitter) TestSource(ctx context.Context, from proxy.Upstream, path string) stream.SourceTestResult {
-	found := builtin.Unwrap(proxy.Env{Upstream: from})
+func (s *Splitter) TestSource(ctx context.Context, from TrialUpstream, path string) stream.SourceTestResult {
 	feeds := live.NewRegistry(live.RegistryConfig{
-		Origins: found.Origins, Catalog: found.Catalog, Uplink: found.Uplink,
+		Origins: from, Catalog: from, Uplink: from.Uplink(),
 		Pull: s.newPuller().Pull, Pool: s.pool, Upstream: from, Peers: proxy.Alone,
 		Log: s.env.Log.WithOptions(zap.IncreaseLevel(zap.ErrorLevel)), Metrics: prometheus.NewRegistry(),
 	})

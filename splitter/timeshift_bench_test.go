@@ -91,7 +91,8 @@ func recordWindow(b *testing.B, length time.Duration) *recordedWindow {
 
 // serve starts an edge with the window.
 func (w *recordedWindow) serve(b *testing.B) (stop func()) {
-	o := splitter.Options{Linger: time.Second, Wait: time.Second, Lag: time.Minute, Timeout: time.Second}
+	o := splitter.Options{Linger: time.Second, ReconnectTimeout: time.Second, WriteTimeout: time.Minute,
+		Timeout: time.Second}
 	o.Transport, o.Start = "tcp", "burst"
 	o.Timeshift, o.TimeshiftDir, o.TimeshiftDisk = "/="+w.length.String(), w.dir, 1<<40
 	env := proxytest.Env(b)

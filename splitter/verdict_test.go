@@ -6,6 +6,7 @@ import (
 	"log"
 	"net/http"
 	"net/http/httputil"
+	"net/netip"
 	"net/url"
 	"strings"
 	"sync"
@@ -162,12 +163,17 @@ func TestWhichLinksAreCheckedAgain(t *testing.T) {
 			}
 		})
 	}
-	f("", "", 200)
-	f("?channel=2", "", 200)
+	f("", "", 403)
+	f("", "/cam#public", 200)
+	f("", "/cam#ttl=2s", 200)
+	f("", "/cam#ttl=0", 403)
+	f("?channel=2", "", 403)
+	f("?key=k", "/cam#public", 200)
 	f("?channel=2&key=k", "", 403)
 	f("?key=k", "/cam#ttl=1h", 200)
 	f("?key=k", "/cam#ttl=2s", 403)
-	f("?key=k", "/cam#unkeyed=key", 200)
+	f("?key=k", "/cam#unkeyed=key", 403)
+	f("?key=k", "/cam#unkeyed=key,ttl=2s", 200)
 	f("?key=k", "/cam#unkeyed=other", 403)
 }
 
@@ -178,7 +184,7 @@ func (httpMode) ServeRTSP(_ context.Context, c *proxy.RTSPConn) { c.Close() }
 
 func tierOptions() splitter.Options {
 	return splitter.Options{
-		Linger: time.Second, Wait: 30 * time.Second, Lag: time.Minute, Timeout: 5 * time.Second,
+		Linger: time.Second, ReconnectTimeout: 30 * time.Second, WriteTimeout: time.Minute, Timeout: 5 * time.Second,
 		Transport: "tcp", Start: "burst",
 	}
 }
@@ -198,7 +204,9 @@ func startTier(t *testing.T, origin http.Handler) (pipeEdge, http.Handler) {
 	e := newUnstartedEdge(t, tierOptions(), env)
 	proxytest.Background(t, e.Run)
 	h := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		e.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), &proxy.Viewer{Query: r.URL.RawQuery})))
+		addr, _ := netip.ParseAddr(r.Header.Get("X-Forwarded-For"))
+		v := &proxy.Viewer{Query: r.URL.RawQuery, Addr: netip.AddrPortFrom(addr, 1)}
+		e.ServeHTTP(w, r.WithContext(proxy.WithViewer(r.Context(), v)))
 	})
 	transport := &http.Transport{DialContext: servePipes(t, h).DialContext, DisableKeepAlives: true}
 	return pipeEdge{e, &http.Client{Transport: transport}}, h
@@ -249,7 +257,7 @@ func TestExpiredLinkToAStation(t *testing.T) {
 	}
 	f("no-cache", 1, http.StatusGone)
 	f("private", 3, http.StatusGone)
-	f("public", 0, 200)
+	f("public", 1, http.StatusGone)
 	f("s-maxage=3600", 0, 200)
 	f("public, s-maxage=45", 0, http.StatusGone)
 }

@@ -13,8 +13,7 @@ import (
 // VODOptions configures the VOD library.
 type VODOptions = vod.Options
 
-// VODLibrary is a [proxy.Upstream] that serves stored files as HLS, DASH and RTSP. A Splitter finds it in its
-// upstream chain.
+// VODLibrary is a [proxy.Upstream] that serves stored files as HLS, DASH and RTSP.
 type VODLibrary = vod.Library
 
 // VODFlags declares the VOD flags on fs.

@@ -24,6 +24,7 @@ import (
 
 	"weir/admission/internal/reload"
 	"weir/proxy"
+	"weir/proxy/monitor/alert"
 )
 
 // An Authenticator checks a viewer's credentials against the configured sources, cheapest first, until one accepts
@@ -62,6 +63,7 @@ type jwtAuthenticator interface {
 	authBackend
 	verify(token string, now time.Time) (*Grant, error)
 	inspect(token string) (claim Claim, id string, err error)
+	alerts() []alert.Alert
 }
 
 // A passwordAuthenticator verifies Basic and Digest credentials.
@@ -79,6 +81,8 @@ type passwordAuthenticator interface {
 type hookAuthenticator interface {
 	authBackend
 	query(ctx context.Context, q hookRequest) (*Grant, error)
+	checkVeto(ctx context.Context, q hookRequest, g *Grant, names []string) error
+	alerts() []alert.Alert
 }
 
 // New returns an Authenticator, or nil if no source is configured. It reads all files, reports all their errors, and
@@ -167,6 +171,22 @@ func (c *Authenticator) Ready() error {
 		errs = append(errs, b.ready())
 	}
 	return proxy.JoinReadiness(errs...)
+}
+
+// Alerts returns those of the hooks and of JWTs.
+func (c *Authenticator) Alerts() (all []alert.Alert) {
+	if c == nil {
+		return nil
+	}
+	if c.jwt != nil {
+		all = c.jwt.alerts()
+	}
+	for _, h := range []hookAuthenticator{c.hook, c.publishHook} {
+		if h != nil {
+			all = append(all, h.alerts()...)
+		}
+	}
+	return all
 }
 
 // backends returns the sources of credentials that are configured, apart from the keys.

@@ -53,15 +53,15 @@ func (c *Authenticator) authorize(
 		return t.refusal
 	}
 	v.CanRedirect = v.CanRedirect && !t.grant.IsPerRequest() // cookies and headers do not follow to another edge
-	v.HasStreamToken = t.grant.stream != ""
-	keepsToken := v.HasStreamToken || t.grant.Token != "" && s.tokenInURL
+	keepsToken := t.grant.stream != "" || (t.grant.Token != "" && s.tokenInURL)
 	mayGetURL := v.Route.Kind == proxy.RouteChannelList || v.CanRedirect
 	if mayGetURL && t.grant.Listed && !keepsToken {
-		t.grant, v.HasStreamToken = c.withUserToken(*t.grant, v, password), true
+		t.grant = c.withUserToken(*t.grant, v, password)
 	}
 	c.apply(t.grant, v, now)
 	v.CanWrite = s.isPresent() && !isUserToken && v.PathToken == "" && t.grant.canPublish(v.Path)
-	v.Protected = c.isProtected(v, s, t.grant, now)
+	v.Protected = v.Approval != nil || c.isProtected(v, s, t.grant, now)
+	v.Expires = t.grant.Until
 	v.Recorded, v.StreamOnly = t.access.recorded, !t.access.file
 	switch {
 	case v.Route.Stream == "" || t.access.stream:
@@ -97,7 +97,7 @@ type openStreamChecker struct{ fileRefusal error }
 // CheckStream implements proxy.StreamChecker.
 func (openStreamChecker) CheckStream(context.Context, *proxy.Viewer) error { return nil }
 
-// FileRefusal returns the splitter's response if there is no such stream.
+// FileRefusal implements proxy.StreamChecker.
 func (o openStreamChecker) FileRefusal() error { return o.fileRefusal }
 
 // authorizeWrite is authorize for an HTTP request that may modify an origin, which takes the permission to publish at
@@ -166,10 +166,28 @@ func (c *Authenticator) hookFor(v *proxy.Viewer) hookAuthenticator {
 	return c.hook
 }
 
-// queryHook asks the auth hook whether v may play the requested URL. A URL such as /cam.ts can name either a stream or
-// a file, so queryHook asks about the likelier one first, and about the other after a denial. That way the segments of
-// an origin's playlist share one cached result.
+// queryHook asks the auth hook whether v may play the requested URL. If proxy headers disagree about the address, to
+// which the service may have bound a link, it has to approve both.
 func (c *Authenticator) queryHook(
+	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
+) (*Grant, error) {
+	g, err := c.queryHookOnce(ctx, v, s, query)
+	if err != nil || v.Otherwise == nil {
+		return g, err
+	}
+	other := *v
+	other.Addr = netip.AddrPortFrom(*v.Otherwise, 0)
+	if _, err := c.queryHookOnce(ctx, &other, s, query); err != nil {
+		return nil, err
+	}
+	v.Approval = cmp.Or(other.Approval, v.Approval) // a service that rotates its cookie accepts only the last
+	return g, nil
+}
+
+// queryHookOnce is queryHook for v.Addr. A URL such as /cam.ts can name either a stream or a file, so it asks about the
+// likelier one first, and about the other after a denial. That way the segments of an origin's playlist share one
+// cached result.
+func (c *Authenticator) queryHookOnce(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
 ) (*Grant, error) {
 	if c.hookFormat == formatForward {
@@ -179,20 +197,23 @@ func (c *Authenticator) queryHook(
 		return nil, refuse(proxy.Forbidden, "invalid recording path")
 	}
 	q, r := c.newHookRequest(v, s, query), &v.Route
-	if v.Publish || r.Stream == "" || r.Stream[1:] == q.Path {
+	if v.Publish {
 		return c.hookFor(v).query(ctx, q)
+	}
+	if r.Stream == "" || r.Stream[1:] == q.Path {
+		return c.queryWithVeto(ctx, v, q)
 	}
 	other := r.Stream[1:]
 	isStreamLikelier := r.Exists || (strings.HasPrefix(r.Suffix, "/") && v.FlatStream == "")
 	if isStreamLikelier {
 		q.Path, other = other, q.Path
 	}
-	g, err := c.hook.query(ctx, q)
-	if err == nil || proxy.Refused(err).Reason == proxy.AuthUnavailable {
+	g, err := c.queryWithVeto(ctx, v, q)
+	if err == nil || isUnavailable(err) {
 		return g, err
 	}
 	q.Path = other
-	return c.hook.query(ctx, q)
+	return c.queryWithVeto(ctx, v, q)
 }
 
 // A hookStreamChecker asks the auth hook for access to a stream. It is needed when a request was authorized as a file,
@@ -207,13 +228,16 @@ type hookStreamChecker struct {
 func (h *hookStreamChecker) CheckStream(ctx context.Context, v *proxy.Viewer) error {
 	q := h.sources.newHookRequest(v, &h.creds, h.query)
 	q.Path = v.Route.Stream[1:]
-	g, err := h.sources.hook.query(ctx, q)
+	g, err := h.sources.queryWithVeto(ctx, v, q)
 	if err != nil {
 		return h.sources.withChallenges(err, v, time.Now())
 	}
 	h.sources.apply(g, v, time.Now())
 	return nil
 }
+
+// FileRefusal implements proxy.StreamChecker.
+func (*hookStreamChecker) FileRefusal() error { return nil }
 
 // A denyAllStreamChecker is the proxy.StreamChecker of credentials that cover a file, but not the stream of the same
 // name.
@@ -223,6 +247,9 @@ type denyAllStreamChecker struct{}
 func (denyAllStreamChecker) CheckStream(context.Context, *proxy.Viewer) error {
 	return refuse(proxy.Forbidden, "credentials are for another stream")
 }
+
+// FileRefusal implements proxy.StreamChecker.
+func (denyAllStreamChecker) FileRefusal() error { return nil }
 
 // anonymousSubject makes up a user name for a grant that has a viewer limit but names no user. The name is derived from
 // the token, or from the client's address if there is no token.

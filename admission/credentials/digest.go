@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"crypto/subtle"
 	"net/url"
 	"strings"
@@ -78,9 +79,10 @@ func digestURIMatches(uri string, v *proxy.Viewer) bool {
 	if err != nil || u.Opaque != "" {
 		return false
 	}
+	requested := cmp.Or(v.FallbackFor, v.Path)
 	matches := func(escaped string) bool {
 		path, err := proxy.CleanHTTPPath(escaped)
-		return err == nil && (path == v.Path || path == v.Path+"/" || v.Publish && path == v.Path+v.Route.Suffix)
+		return err == nil && (path == requested || path == requested+"/" || (v.Publish && path == v.Path+v.Route.Suffix))
 	}
 	return matches(u.EscapedPath()) || matches(strings.TrimPrefix(u.EscapedPath(), v.Forwarded.Prefix))
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/monitor/alert"
 )
 
 // fakeTokens is a jwtAuthenticator that accepts one token.
@@ -71,5 +72,10 @@ func (f *fakeHook) query(_ context.Context, q hookRequest) (*Grant, error) {
 	}
 	return nil, f.refusal
 }
+func (f *fakeHook) checkVeto(context.Context, hookRequest, *Grant, []string) error { return nil }
+
+func (f *fakeHook) alerts() []alert.Alert   { return nil }
 func (f *fakeHook) run(ctx context.Context) { <-ctx.Done() }
 func (f *fakeHook) ready() error            { return f.down }
+
+func (*fakeTokens) alerts() []alert.Alert { return nil }

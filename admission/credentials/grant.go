@@ -8,38 +8,34 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/config/pathrule"
-	"weir/proxy/optional"
 )
 
 // A Grant is the identity and the permissions that valid credentials give a viewer. Grants are shared and must not be
 // modified.
 type Grant struct {
-	Subject      string               // user name; empty if anonymous
-	class        string               // one of Options.Classes; empty for the lowest
-	Listed       bool                 // Subject comes from the users file, and loses access when it is removed from it
-	Max          int                  // limit on concurrent viewers with this Subject; 0 means none
-	scope        pathScope            // nil covers every path
-	permissions  *mediaMTXPermissions // nil allows everything
-	publish      pathScope            // the streams that may be published; nil for none
-	isLiveOnly   bool                 // it excludes time-shift
-	isFailOpen   bool                 // given only because the auth hook is down
-	clientPrefix netip.Prefix         // the zero Prefix matches any address
-	Until        time.Time            // expiry, checked only when a session or request starts; zero means never
-	Token        string               // the token that was presented, if any; must not be logged
-	TokenID      string               // names a signed-URL token or a JWT in revocations; empty for other credentials
-	Path         string               // path of the token cookie; empty for no cookie
-	userToken    string               // stands in for the password; set only for the channel list
-	issueToken   func(string) string  // returns a stream token; set only if a user may need one
-	password     string               // from a user token; must not be logged
-	stream       string               // the scope of a stream token; empty for other credentials
+	Subject       string               // user name; empty if anonymous
+	class         string               // one of Options.Classes; empty for the lowest
+	Listed        bool                 // Subject comes from the users file, and loses access when it is removed from it
+	Max           int                  // limit on concurrent viewers with this Subject; 0 means none
+	scope         pathScope            // nil covers every path
+	permissions   *mediaMTXPermissions // nil allows everything
+	publish       pathScope            // the streams that may be published; nil for none
+	isLiveOnly    bool                 // it excludes time-shift
+	isFailOpen    bool                 // given only because the auth hook is down
+	clientPrefix  netip.Prefix         // the zero Prefix matches any address
+	Until         time.Time            // expiry, checked only when a session or request starts; zero means never
+	approvedUntil time.Time            // when a hook's approval has to be renewed
+	relayed       *proxy.Approval      // of a forward auth service; nil if it has nothing to relay
+	Token         string               // the token that was presented, if any; must not be logged
+	TokenID       string               // names a signed-URL token or a JWT in revocations; empty for other credentials
+	Path          string               // path of the token cookie; empty for no cookie
+	userToken     string               // stands in for the password; set only for the channel list
+	issueToken    func(string) string  // returns a stream token; set only if a user may need one
+	password      string               // from a user token; must not be logged
+	stream        string               // the scope of a stream token; empty for other credentials
 }
 
-var (
-	_ optional.TokenHolder    = (*Grant)(nil)
-	_ optional.ViewerLimiter  = (*Grant)(nil)
-	_ optional.LiveRestrictor = (*Grant)(nil)
-	_ optional.RequestGrant   = (*Grant)(nil)
-)
+var _ proxy.Grant = (*Grant)(nil)
 
 // URLToken returns a token that gives other URLs the same grant, or "" if there is none.
 func (g *Grant) URLToken() string { return cmp.Or(g.Token, g.userToken) }
@@ -129,7 +125,7 @@ func (g *Grant) access(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, erro
 	}
 	a.file, a.stream = a.file && isFile, a.stream && isStream
 	if !a.file && !a.stream {
-		return a, refuse(proxy.Forbidden, "credentials are for another stream")
+		return a, refuseScope("credentials are for another stream")
 	}
 	return a, nil
 }
@@ -163,12 +159,18 @@ func (g *Grant) coversLadder(v *proxy.Viewer, now time.Time) bool {
 	})
 }
 
+// isValidAt reports whether the address of v is in clientPrefix. If proxy headers disagree about it, either may be
+// forged.
+func (g *Grant) isValidAt(v *proxy.Viewer) bool {
+	return g.clientPrefix.Contains(v.Addr.Addr()) && (v.Otherwise == nil || g.clientPrefix.Contains(*v.Otherwise))
+}
+
 // accessPath is access without regard to ladders.
 func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, error) {
 	switch {
 	case !g.Until.IsZero() && !now.Before(g.Until):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials have expired")
-	case g.clientPrefix.IsValid() && !g.clientPrefix.Contains(v.Addr.Addr()):
+	case g.clientPrefix.IsValid() && !g.isValidAt(v):
 		return fileOrStreamAccess{}, refuse(proxy.Forbidden, "credentials are for another address")
 	case v.Publish && !g.canPublish(v.Path):
 		r := refuse(proxy.Forbidden, "credentials have no publish permission for this path")
@@ -199,7 +201,14 @@ func (g *Grant) accessPath(v *proxy.Viewer, now time.Time) (fileOrStreamAccess, 
 	case a.file || a.stream, v.Route.Kind == proxy.RouteFolderList, v.Route.Kind == proxy.RouteChannelList:
 		return a, nil
 	case !inScope:
-		return a, refuse(proxy.Forbidden, "credentials are for another path")
+		return a, refuseScope("credentials are for another path")
 	}
 	return a, refuse(proxy.Forbidden, "credentials have neither read nor playback permission for this path")
+}
+
+// refuseScope is refuse for valid credentials that do not cover the request.
+func refuseScope(msg string) *proxy.Refusal {
+	r := refuse(proxy.Forbidden, msg)
+	r.IsOutOfScope = true
+	return r
 }

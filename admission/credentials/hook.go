@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
+	"strconv"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -49,6 +51,7 @@ type hookRequest struct {
 	grantPath  string       // the path that an approval covers; empty for Path
 	host       string       // that the client has named; only for nginx-rtmp and SRS
 	header     *http.Header // the whole request of the format forward
+	vetoUntil  time.Time    // of a question of checkVeto: when the approval that it may overrule expires
 }
 
 // keyFields returns the fields that the hook's decision and the resulting grant depend on.
@@ -70,7 +73,7 @@ func (r *hookRequest) size() (n int) {
 // although the hook receives them.
 func (r *hookRequest) cacheKey() [sha256.Size]byte {
 	var buf [1024]byte
-	b := buf[:0]
+	b := strconv.AppendBool(buf[:0], r.vetoUntil.IsZero())
 	texts := r.keyFields()
 	texts[7] = withoutTracking(r.Query)
 	for _, s := range texts {
@@ -122,7 +125,8 @@ type authHook struct {
 	cache    *hookCache
 	breaker  hookCircuitBreaker
 
-	codeWarning, redirectWarning, verdictWarning rate.Sometimes
+	foreignRefusal                  atomic.Pointer[foreignRefusal] // the last one
+	redirectWarning, verdictWarning rate.Sometimes
 }
 
 // newAuthHook returns the hook that o configures, or nil if there is none. It sends no request.
@@ -163,27 +167,42 @@ func newHookAt(flag, address string, o *Options, log *zap.Logger) (*authHook, er
 		},
 	}
 	return &authHook{
-		url: u, format: format, client: client, timeout: o.HookTimeout, failOpen: o.HookOpen, log: log, seed: uuid.New(),
+		url: u, format: format, client: client, timeout: o.HookTimeout, failOpen: o.HookFailOpen, log: log, seed: uuid.New(),
 		inFlight: make(chan struct{}, maxHookConcurrency), cache: newHookCache(),
-		breaker: hookCircuitBreaker{log: log, flag: flag, url: proxy.Redact(u)},
+		breaker: hookCircuitBreaker{log: log, flag: flag, url: proxy.Redact(u), failed: make(chan struct{}, 1)},
 
-		codeWarning:     rate.Sometimes{Interval: hookWarnInterval},
 		redirectWarning: rate.Sometimes{Interval: hookWarnInterval},
 		verdictWarning:  rate.Sometimes{Interval: hookWarnInterval},
 	}, nil
 }
 
-// run blocks until ctx is done and all requests in flight have finished, which takes at most twice the timeout. The
-// hook must not be queried afterward.
+// run probes a hook that is down. It blocks until ctx is done and all requests in flight have finished, which takes at
+// most twice the timeout. The hook must not be queried afterward.
 func (h *authHook) run(ctx context.Context) {
 	if h == nil {
 		return
 	}
-	<-ctx.Done()
+	h.breaker.runProbes(ctx, h.isReachable)
 	for range maxHookConcurrency {
 		h.inFlight <- struct{}{}
 	}
 	h.client.CloseIdleConnections()
+}
+
+// isReachable reports whether the service itself responds to a GET that names no client, whatever it thinks of that.
+func (h *authHook) isReachable(ctx context.Context) bool {
+	ctx, cancel := context.WithTimeout(ctx, h.timeout)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, h.url.String(), nil)
+	if err != nil {
+		return false
+	}
+	res, err := h.roundTrip(req)
+	if err != nil {
+		return !isUnreachable(err)
+	}
+	res.Body.Close()
+	return !isGatewayStatus(res.StatusCode)
 }
 
 // ready reports since when the hook has been failing. The error is proxy.DegradedError, unless the hook is down and
@@ -247,7 +266,7 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 	}
 	a := h.ask(q)
 	if !a.expires.IsZero() {
-		h.cache.add(sum, a)
+		h.cache.add(sum, q.toCache(a))
 	}
 	return a
 }
@@ -255,16 +274,19 @@ func (h *authHook) fetch(sum [sha256.Size]byte, q *hookRequest) *hookResult {
 // ask sends one request to the hook. Several viewers may be waiting for it, so it uses none of their contexts.
 func (h *authHook) ask(q *hookRequest) *hookResult {
 	if !h.acquire() {
-		return h.fallback(q, h.breaker.outageErr(time.Now()) != nil, "too many concurrent auth hook requests")
+		return h.fallback(q, h.breaker.isOpen(time.Now()), "too many concurrent auth hook requests")
 	}
 	defer func() { <-h.inFlight }()
+	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
+	defer cancel()
+	if !q.vetoUntil.IsZero() {
+		return h.askForVeto(ctx, q)
+	}
 	if !h.breaker.allowRequest(time.Now()) {
 		return h.fallback(q, true, "auth hook is down; requests to it are paused")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), h.timeout)
-	defer cancel()
 	a, err := h.send(ctx, q)
-	if err != nil && h.format != formatMediaMTX && !isUnreachable(err) && !errors.Is(err, errServerStatus) {
+	if err != nil && h.format != formatMediaMTX && !isUnreachable(err) && !errors.Is(err, errGatewayStatus) {
 		a, err = h.refuseUnreadable(err), nil
 	}
 	down := h.breaker.record(err, q.clientAddr, time.Now())
@@ -275,7 +297,7 @@ func (h *authHook) ask(q *hookRequest) *hookResult {
 }
 
 // refuseUnreadable returns the result for a response without a verdict. It is no outage, because the service may have
-// meant to refuse, and enough such refusals would then admit everyone under Options.HookOpen.
+// meant to refuse, and enough such refusals would then admit everyone under Options.HookFailOpen.
 func (h *authHook) refuseUnreadable(err error) *hookResult {
 	h.verdictWarning.Do(func() {
 		h.log.Warn("auth hook sent no readable verdict, which refuses the client; check -admission.hook-format",
@@ -301,8 +323,8 @@ func (h *authHook) acquire() bool {
 	}
 }
 
-// fallback returns the result for a viewer when the auth hook has made no decision. With Options.HookOpen it allows the
-// viewer, but only while the hook is down. One failed request is not enough, because a viewer might craft a request
+// fallback returns the result for a viewer when the auth hook has made no decision. With Options.HookFailOpen it allows
+// the viewer, but only while the hook is down. One failed request is not enough, because a viewer might craft a request
 // that makes the hook fail. It never allows a publisher.
 func (h *authHook) fallback(q *hookRequest, down bool, msg string) *hookResult {
 	if h.failOpen && down && q.Action != publishAction {

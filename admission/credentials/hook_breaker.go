@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"net/netip"
@@ -21,9 +22,14 @@ const (
 	hookFailures      = 5
 	hookClients       = 3
 	hookProbeInterval = 2 * time.Second
-	// hookUnreadyTTL is how long the node stays unready after the hook's last failure. Only viewer requests can detect
-	// a recovery, and a load balancer sends none to an unready node.
-	hookUnreadyTTL = 10 * time.Second
+	// A load balancer sends no requests to an unready node, so the node probes an unreachable hook itself, at this
+	// interval.
+	hookSelfProbeInterval = 500 * time.Millisecond
+	// hookUnreadyDelay is how long a hook has to fail before the node becomes unready. A restart takes less, and would
+	// otherwise take all nodes from the load balancer at once.
+	hookUnreadyDelay = 5 * time.Second
+	// hookUnreadyTTL is how long the node stays unready after a failure that only requests of viewers show.
+	hookUnreadyTTL = 5 * time.Second
 	// hookWarnInterval is the minimum time between warnings about hook failures.
 	hookWarnInterval = time.Minute
 )
@@ -34,6 +40,8 @@ type hookCircuitBreaker struct {
 	log  *zap.Logger
 	flag string // that configures the hook
 	url  string // redacted, for logs
+
+	failed chan struct{} // signals a failure while the hook is down; capacity 1
 
 	mu          sync.Mutex
 	failures    int          // consecutive failures
@@ -79,6 +87,9 @@ func (h *hookCircuitBreaker) record(err error, from netip.Addr, now time.Time) (
 	}
 	down = h.isDown()
 	h.mu.Unlock()
+	if down {
+		proxy.Notify(h.failed)
+	}
 	switch {
 	case begins:
 		h.log.Warn("auth hook is failing", zap.String("url", h.url), zap.Error(err))
@@ -107,11 +118,48 @@ func (h *hookCircuitBreaker) recordFailure(err error, c netip.Addr, now time.Tim
 	return true
 }
 
-// outageErr returns an error if the hook is down and has failed within hookUnreadyTTL.
-func (h *hookCircuitBreaker) outageErr(now time.Time) error {
+// runProbes calls probe after each failure of a hook that is down, until it succeeds or ctx is done.
+func (h *hookCircuitBreaker) runProbes(ctx context.Context, probe func(context.Context) (isReachable bool)) {
+	for proxy.Wait(ctx, h.failed) {
+		wasUnreachable := false
+		for ctx.Err() == nil && !probe(ctx) && h.recordFailedProbe(time.Now()) {
+			wasUnreachable = true
+			proxy.Sleep(ctx, hookSelfProbeInterval)
+		}
+		if wasUnreachable {
+			h.recordReturn()
+		}
+	}
+}
+
+// recordFailedProbe extends an outage, and reports whether there still is one.
+func (h *hookCircuitBreaker) recordFailedProbe(now time.Time) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if !h.isDown() || now.Sub(h.last) >= hookUnreadyTTL {
+	h.last = now
+	return h.isDown()
+}
+
+// recordReturn makes the node ready, and lets the next request show whether the hook works again.
+func (h *hookCircuitBreaker) recordReturn() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.since, h.last, h.nextProbe = time.Now(), time.Time{}, time.Time{}
+}
+
+// isOpen reports whether the hook is down, and has failed within hookUnreadyTTL.
+func (h *hookCircuitBreaker) isOpen(now time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.isDown() && now.Sub(h.last) < hookUnreadyTTL
+}
+
+// outageErr returns an error if it has also failed for hookUnreadyDelay.
+func (h *hookCircuitBreaker) outageErr(now time.Time) error {
+	isOpen := h.isOpen(now)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if !isOpen || h.last.Sub(h.since) < hookUnreadyDelay {
 		return nil
 	}
 	return errors.New(h.describe())

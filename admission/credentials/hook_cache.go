@@ -13,14 +13,20 @@ import (
 	"weir/proxy/traffic/httprule"
 )
 
-// maxHookResults is the number of cached approvals, and the number of cached denials.
-const maxHookResults = 4096
+const (
+	// maxHookResults is the number of cached approvals, and the number of cached denials.
+	maxHookResults = 4096
+	// maxVetoResults is that of the answers that let an approval stand. Each has several, but without a grant.
+	maxVetoResults = 8 * maxHookResults
+)
 
 // A hookResult is a decision of the auth hook. It is shared and must not be modified.
 type hookResult struct {
 	grant   *Grant
 	refusal *proxy.Refusal // nil for an approval
 	expires time.Time      // zero if it is not to be cached
+
+	confirms bool // see hookRequest.toCache
 }
 
 // result returns the grant if the auth hook allowed the viewer. Otherwise it returns a copy of the refusal, so that
@@ -36,28 +42,27 @@ func (r *hookResult) result() (*Grant, error) {
 // A hookCache caches hook results. Approvals and denials have separate LRU tables, so that password guessing cannot
 // evict admitted viewers.
 type hookCache struct {
-	mu              sync.Mutex
-	allowed, denied simplelru.LRUCache[[sha256.Size]byte, *hookResult]
+	mu                          sync.Mutex
+	allowed, denied, confirming simplelru.LRUCache[[sha256.Size]byte, *hookResult]
 }
 
 func newHookCache() *hookCache {
 	allowed, _ := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil) // fails only for size 0
 	denied, _ := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxHookResults, nil)
-	return &hookCache{allowed: allowed, denied: denied}
+	confirming, _ := simplelru.NewLRU[[sha256.Size]byte, *hookResult](maxVetoResults, nil)
+	return &hookCache{allowed: allowed, denied: denied, confirming: confirming}
 }
 
 // get returns the cached result, or nil if there is none or it has expired.
 func (h *hookCache) get(sum [sha256.Size]byte, now time.Time) *hookResult {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	a, ok := h.allowed.Get(sum)
-	if !ok {
-		a, ok = h.denied.Get(sum)
+	for _, table := range [...]simplelru.LRUCache[[sha256.Size]byte, *hookResult]{h.allowed, h.confirming, h.denied} {
+		if a, ok := table.Get(sum); ok && now.Before(a.expires) {
+			return a
+		}
 	}
-	if !ok || !now.Before(a.expires) {
-		return nil
-	}
-	return a
+	return nil
 }
 
 // add caches a result, replacing any earlier one for the same key.
@@ -65,7 +70,9 @@ func (h *hookCache) add(sum [sha256.Size]byte, a *hookResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	to, other := h.allowed, h.denied
-	if a.refusal != nil {
+	if a.confirms {
+		to = h.confirming
+	} else if a.refusal != nil {
 		to, other = h.denied, h.allowed
 	}
 	other.Remove(sum)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
+	"maps"
 	"net/http"
 	"net/url"
 	"path"
@@ -19,22 +20,24 @@ import (
 type hookFormat int
 
 const (
-	formatMediaMTX  hookFormat = iota
-	formatForward              // nginx's auth_request, and the forward auth of Traefik and Caddy
-	formatNginxRTMP            // on_play and on_publish
-	formatSRS                  // http_hooks
+	formatMediaMTX     hookFormat = iota
+	formatForward                 // nginx's auth_request, and the forward auth of Traefik and Caddy
+	formatNginxRTMP               // on_play and on_publish
+	formatNginxRTMPGet            // the same with notify_method get
+	formatSRS                     // http_hooks
 )
 
 var hookFormats = map[string]hookFormat{
 	"": formatMediaMTX, "mediamtx": formatMediaMTX, "forward": formatForward, "nginx-rtmp": formatNginxRTMP,
-	"srs": formatSRS,
+	"nginx-rtmp-get": formatNginxRTMPGet, "srs": formatSRS,
 }
 
 func hookFormatOf(o *Options) (hookFormat, error) {
 	format, ok := hookFormats[o.HookFormat]
 	switch {
 	case !ok:
-		return 0, fmt.Errorf("-admission.hook-format %q: must be mediamtx, forward, nginx-rtmp or srs", o.HookFormat)
+		return 0, fmt.Errorf("-admission.hook-format %q: must be mediamtx, forward, nginx-rtmp, nginx-rtmp-get or srs",
+			o.HookFormat)
 	case format != formatMediaMTX && o.Hook+o.PublishHook == "":
 		return 0, fmt.Errorf("-admission.hook-format %s needs -admission.hook or -admission.publish-hook", o.HookFormat)
 	}
@@ -45,7 +48,7 @@ func hookFormatOf(o *Options) (hookFormat, error) {
 // can only pass a token that way.
 func (r hookRequest) encode(format hookFormat) (contentType string, body []byte) {
 	if format == formatNginxRTMP {
-		return "application/x-www-form-urlencoded", []byte(r.nginxForm())
+		return "application/x-www-form-urlencoded", []byte(r.nginxForm(nil))
 	}
 	r.Token = cmp.Or(r.Token, r.Password)
 	var fields any = r
@@ -88,8 +91,9 @@ var fieldName = regexp.MustCompile(`[\pL\pN_-]+`)
 
 // nginxForm returns nginx-rtmp's form, followed by the client's query. nginx-rtmp appends that as it is, so that a
 // client can repeat name or addr, of which most services read the last. Here such parameters are dropped, and the
-// others are encoded anew, since some parsers also split at a semicolon.
-func (r *hookRequest) nginxForm() string {
+// others are encoded anew, since some parsers also split at a semicolon. fixed has the parameters of the hook's URL,
+// which the client cannot repeat either.
+func (r *hookRequest) nginxForm(fixed url.Values) string {
 	app, name, hasApp := strings.Cut(r.Path, "/")
 	if !hasApp {
 		app, name = "", app
@@ -102,10 +106,11 @@ func (r *hookRequest) nginxForm() string {
 	if r.Action == publishAction {
 		pairs[1] = "type=live"
 	}
+	reserved := slices.AppendSeq(slices.Clip(nginxFields), maps.Keys(fixed))
 	for pair := range strings.SplitSeq(r.Query, "&") {
 		key, value, _ := strings.Cut(pair, "=")
 		field := fieldName.FindString(unescape(key))
-		isReserved := slices.ContainsFunc(nginxFields, func(f string) bool { return strings.EqualFold(f, field) })
+		isReserved := slices.ContainsFunc(reserved, func(f string) bool { return strings.EqualFold(f, field) })
 		if key != "" && !isReserved {
 			pairs = append(pairs, escape(unescape(key))+"="+escape(unescape(value)))
 		}
@@ -148,10 +153,28 @@ func srsCode(body []byte) (code int64, ok bool) {
 
 func isSRSApproval(status int, body []byte) bool {
 	code, ok := srsCode(body)
-	return status == http.StatusOK && ok && code == 0
+	return (status == http.StatusOK || status == http.StatusCreated) && ok && code == 0
 }
 
 func isSRSDenial(body []byte) bool {
 	code, ok := srsCode(body)
 	return ok && code != 0
+}
+
+// foreignRefusalIn describes the refusal in a 2xx response of a service that was written for SRS or Icecast, or returns
+// "" if there is none. Many other services approve with a body such as {"code": 200}.
+func foreignRefusalIn(h http.Header, body []byte) string {
+	user := h.Get("Icecast-Auth-User")
+	if user == "0" || (user == "" && h["Icecast-Auth-Message"] != nil) {
+		return "Icecast's refusal"
+	}
+	var result struct{ Code json.Number }
+	if json.Unmarshal(body, &result) != nil {
+		result.Code = json.Number(bytes.TrimSpace(body))
+	}
+	code, err := result.Code.Int64()
+	if err != nil || code == 0 || code/100 == 2 {
+		return ""
+	}
+	return fmt.Sprintf("the error code %d", code)
 }

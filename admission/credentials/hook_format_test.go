@@ -66,7 +66,7 @@ func TestOnlyAnApprovalAdmits(t *testing.T) {
 	f := func(format string, respond http.HandlerFunc, want proxy.Reason) {
 		t.Helper()
 		s := newHookServer(t, respond)
-		c := newHookAuthenticator(t, Options{Hook: s.URL, HookFormat: format, HookOpen: true})
+		c := newHookAuthenticator(t, Options{Hook: s.URL, HookFormat: format, HookFailOpen: true})
 		for n := range 2 * hookFailures {
 			err := c.Check(t.Context(), viewerAt("http", "/live/cam/a.m3u8?token=t", n), time.Now())
 			wantReason(t, fmt.Sprint(format, ", viewer ", n), err, want)
@@ -82,7 +82,13 @@ func TestOnlyAnApprovalAdmits(t *testing.T) {
 	for _, body := range []string{"", "ok", "{}", `{"code":null}`, `{"code":"0"}`, `{"Code":0}`, `{"code":0`, "[0]"} {
 		f("srs", respondWithBody(200, body), proxy.AuthUnavailable)
 	}
-	f("srs", respondWithBody(201, "0"), proxy.AuthUnavailable)
+	f("srs", respondWithBody(201, "0"), "")
+	f("srs", respondWithBody(202, "0"), proxy.AuthUnavailable)
+	for _, format := range []string{"nginx-rtmp", "nginx-rtmp-get", "forward", "srs"} {
+		for _, status := range []int{500, 501, 505} {
+			f(format, respondWith(status), proxy.AuthUnavailable)
+		}
+	}
 	f("srs", respondWithBody(403, "0"), proxy.Forbidden)
 	f("srs", respondWithBody(500, `{"code":100}`), proxy.Forbidden)
 	f("srs", func(w http.ResponseWriter, _ *http.Request) { // truncated
@@ -92,7 +98,7 @@ func TestOnlyAnApprovalAdmits(t *testing.T) {
 	f("nginx-rtmp", respondWith(302, "Location", "renamed"), proxy.Forbidden)
 	f("forward", respondWith(302, "Location", "/login"), proxy.Unauthorized)
 	f("forward", respondWith(304), proxy.Forbidden)
-	for _, format := range []string{"nginx-rtmp", "forward"} {
+	for _, format := range []string{"nginx-rtmp", "nginx-rtmp-get", "forward"} {
 		f(format, respondWith(204), "")
 		f(format, respondWith(404), proxy.Forbidden)
 		f(format, respondWith(200, "X-Admit-Max-Sessions", "many"), proxy.AuthUnavailable)
@@ -107,7 +113,7 @@ func TestOnlyAnApprovalAdmits(t *testing.T) {
 func TestEveryFormatFailsOpenInAnOutage(t *testing.T) {
 	for _, format := range []string{"forward", "nginx-rtmp", "srs"} {
 		s := newHookServer(t, respondWithBody(502, "Bad Gateway"))
-		c := newHookAuthenticator(t, Options{Hook: s.URL, PublishHook: s.URL, HookFormat: format, HookOpen: true})
+		c := newHookAuthenticator(t, Options{Hook: s.URL, PublishHook: s.URL, HookFormat: format, HookFailOpen: true})
 		var played, published error
 		for n := range hookFailures {
 			played = c.Check(t.Context(), viewerAt("http", "/live/cam", n), time.Now())
@@ -154,15 +160,26 @@ func TestServiceForViewersNeverApprovesPublishing(t *testing.T) {
 }
 
 // The fields are those that SRS documents for http_hooks in its full.conf.
+func TestNginxFormInTheQuery(t *testing.T) {
+	s := newHookServer(t, respondWith(200))
+	c := newHookAuthenticator(t, Options{Hook: s.URL + "/on_play?site=1", HookFormat: "nginx-rtmp-get"})
+	proxytest.Must(t, c.Check(t.Context(), viewerAt("rtmp", "/live/cam?key=k&site=2&name=other", 1), time.Now()))
+	r, body := s.lastRequest()
+	q := r.URL.Query()
+	if got := fmt.Sprint(r.Method, q["app"], q["name"], q["key"], q["site"], body); got != "GET[live] [cam] [k] [1]" {
+		t.Errorf("got %s", got)
+	}
+}
+
 func TestSRSRequest(t *testing.T) {
 	s := newHookServer(t, respondWithBody(200, "0"))
 	c := newHookAuthenticator(t, Options{Hook: s.URL, PublishHook: s.URL, HookFormat: "srs"})
 	f := func(v *proxy.Viewer, own map[string]string) {
 		t.Helper()
 		proxytest.Must(t, c.Check(t.Context(), v, time.Now()))
-		req, body := s.lastRequest()
+		req, _ := s.lastRequest()
 		var got map[string]string
-		proxytest.Must(t, json.Unmarshal([]byte(body), &got))
+		proxytest.Must(t, json.Unmarshal([]byte(s.takeFirstBody()), &got))
 		want := map[string]string{
 			"client_id": got["client_id"], "ip": v.Addr.Addr().String(), "vhost": "__defaultVhost__", "app": "live",
 			"stream": "cam", "tcUrl": "rtmp://edge.example/live", "server_id": "weir", "stream_url": "/live/cam",
@@ -187,7 +204,7 @@ func TestSRSRequest(t *testing.T) {
 func TestNginxFormKeepsItsOwnFields(t *testing.T) {
 	f := func(query, want string) {
 		t.Helper()
-		_, got, _ := strings.Cut((&hookRequest{Path: "live/cam", Query: query}).nginxForm(), "reset=0")
+		_, got, _ := strings.Cut((&hookRequest{Path: "live/cam", Query: query}).nginxForm(nil), "reset=0")
 		if got != want {
 			t.Errorf("%s is appended as %q, want %q", query, got, want)
 		}
@@ -202,7 +219,7 @@ func TestNginxFormKeepsItsOwnFields(t *testing.T) {
 func FuzzNginxForm(f *testing.F) {
 	f.Add("cam&name=x", "name=free&k=1;addr=2&%zz")
 	f.Fuzz(func(t *testing.T, name, query string) {
-		form, err := url.ParseQuery((&hookRequest{Path: "live/" + name, Query: query}).nginxForm())
+		form, err := url.ParseQuery((&hookRequest{Path: "live/" + name, Query: query}).nginxForm(nil))
 		if err != nil || len(form["name"]) != 1 || form.Get("name") != name || len(form["addr"]) != 1 {
 			t.Errorf("form %v, %v", form, err)
 		}
@@ -248,7 +265,7 @@ func TestForwardRequest(t *testing.T) {
 
 func TestForwardRefusesWithoutAsking(t *testing.T) {
 	s := newHookServer(t, respondWith(200))
-	c := newHookAuthenticator(t, Options{Hook: s.URL, HookFormat: "forward", HookOpen: true})
+	c := newHookAuthenticator(t, Options{Hook: s.URL, HookFormat: "forward", HookFailOpen: true})
 	f := func(what string, change func(*proxy.Viewer), want proxy.Reason) {
 		t.Helper()
 		v := viewerAt("http", "/live/cam", 1)

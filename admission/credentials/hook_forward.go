@@ -12,7 +12,6 @@ import (
 	"golang.org/x/net/http/httpguts"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // A requestScope is the path of a request that a forward auth service has approved. It covers whatever is served there,
@@ -27,7 +26,7 @@ func (s requestScope) allowsStream(_, path string) bool { return path == string(
 func (c *Authenticator) queryForward(
 	ctx context.Context, v *proxy.Viewer, s *requestCredentials, query string,
 ) (*Grant, error) {
-	request, ok := v.Request.(optional.HeaderCloner)
+	request, ok := v.Request.(proxy.HeaderCloner)
 	if !ok || v.Protocol != "http" {
 		// Unauthorized, so that the client can still present one of Weir's own credentials.
 		return nil, refuse(proxy.Unauthorized, "-admission.hook-format forward admits only HTTP clients")
@@ -40,7 +39,44 @@ func (c *Authenticator) queryForward(
 	if v.Publish {
 		q.Action = publishAction
 	}
-	return c.hookFor(v).query(ctx, q)
+	g, err := c.hookFor(v).query(ctx, q)
+	if err == nil && g.relayed != nil {
+		v.Approval = g.relayed
+	}
+	return g, err
+}
+
+// parseForwardAllow is parseHookAllow for the format forward. The proxies that such services are written for pass
+// headers such as Remote-User from the approval to the origin, which therefore trusts them.
+func parseForwardAllow(header http.Header, q *hookRequest) (*hookResult, error) {
+	a, err := parseHookAllow(header, q)
+	if err != nil {
+		return nil, err
+	}
+	relayed := proxy.Approval{Cookies: header["Set-Cookie"]}
+	for name := range header {
+		if !isStandardHeader(name) {
+			relayed.Headers = append(relayed.Headers, name)
+		}
+	}
+	if relayed.Cookies != nil || relayed.Headers != nil {
+		a.grant.relayed = &relayed
+	}
+	return a, nil
+}
+
+// standardHeaders may be in an approval, and say nothing about the viewer's identity there.
+var standardHeaders = []string{
+	"Authorization", "Cache-Control", "Connection", "Cookie", "Date", "Etag", "Expires", "Keep-Alive", "Last-Modified",
+	"Origin", "Pragma", "Priority", "Range", "Referer", "Server", "Set-Cookie", "Te", "Trailer", "Upgrade", "User-Agent",
+	"Vary", "Via",
+}
+
+var standardPrefixes = []string{"Accept", "Access-Control-", "Content-", "If-", "Sec-", "X-Admit-"}
+
+func isStandardHeader(name string) bool {
+	hasPrefix := func(prefix string) bool { return strings.HasPrefix(name, prefix) }
+	return slices.Contains(standardHeaders, name) || slices.ContainsFunc(standardPrefixes, hasPrefix)
 }
 
 // forwardHeader turns a copy of the header of v into that for the service. query is the original query.
@@ -64,7 +100,21 @@ func forwardHeader(h http.Header, v *proxy.Viewer, query string) http.Header {
 	h.Set("X-Forwarded-For", addr)
 	h.Set("X-Real-Ip", addr)
 	h.Set("User-Agent", v.UserAgent) // if it is empty, net/http sends none instead of its own
+	if stream := streamOfRequest(v); stream != "" {
+		h.Set(streamHeader, (&url.URL{Path: stream}).EscapedPath())
+	}
 	return h
+}
+
+// streamHeader names the stream that a URL may play. /live/paid.flv lies outside the prefix /live/paid/ of its other
+// URLs.
+const streamHeader = "Weir-Stream"
+
+func streamOfRequest(v *proxy.Viewer) string {
+	if v.Route.Exists {
+		return v.Route.Stream
+	}
+	return cmp.Or(v.FlatStream, v.Route.Stream)
 }
 
 // withheldHeaders concern the viewer's connection or body, or describe the request as only a proxy may.
@@ -110,22 +160,26 @@ func canSend(h http.Header) bool {
 	return size <= maxHookRequest
 }
 
-// forwardRefusal returns the refusal for a response with a 3xx or 4xx status. A challenge or a redirect reaches the
-// viewer, with the cookies in which services keep the state of a login.
-func forwardRefusal(res *http.Response) *proxy.Refusal {
+// forwardRefusal returns the refusal for a response with a 3xx or 4xx status. It reaches the viewer with what a browser
+// needs to log in: the challenge, the Location, the page, and the cookies in which services keep the state of a login.
+func forwardRefusal(res *http.Response, body []byte) *proxy.Refusal {
 	r := refuse(proxy.Unauthorized, "auth hook denied the request")
-	switch location := res.Header.Get("Location"); {
-	case res.StatusCode == http.StatusUnauthorized:
+	r.Status = res.StatusCode
+	r.Location = res.Header.Get("Location")
+	r.Cookies = res.Header.Values("Set-Cookie")
+	isRedirect := res.StatusCode < http.StatusBadRequest && r.Location != ""
+	if res.StatusCode == http.StatusUnauthorized {
 		r.Challenges = res.Header.Values("WWW-Authenticate")
-	case res.StatusCode < http.StatusBadRequest && location != "":
-		r.Location = location
-	default:
-		r.Reason = proxy.Forbidden
-		return r
+	} else if !isRedirect {
+		r.Reason, r.Status = proxy.Forbidden, http.StatusForbidden
 	}
-	r.Status, r.Cookies = res.StatusCode, res.Header.Values("Set-Cookie")
+	if len(body) > 0 && len(body) < maxHookBody {
+		r.Page = &proxy.RefusalPage{
+			Type: res.Header.Get("Content-Type"), Encoding: res.Header.Get("Content-Encoding"), Body: body,
+		}
+	}
 	return r
 }
 
-// isRelayed reports whether r is a service's own challenge or redirect.
+// isRelayed reports whether r is a service's own.
 func isRelayed(r *proxy.Refusal) bool { return r.Status != 0 }

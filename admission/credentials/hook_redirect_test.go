@@ -21,7 +21,7 @@ func TestHookRedirectRefuses(t *testing.T) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
 			core, logs := observer.New(zap.DebugLevel)
-			h := startHook(t, "http://auth.example/check", Options{HookOpen: true}, zap.New(core))
+			h := startHook(t, "http://auth.example/check", Options{HookFailOpen: true}, zap.New(core))
 			h.client.Transport = inProcessClient(respondWith(http.StatusFound, "Location", location)).Transport
 			refuseStrangers := func(wantWarnings int) {
 				for n := range 4 * hookFailures {

@@ -25,6 +25,7 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
+	"weir/proxy/monitor/alert"
 )
 
 // newHookRequest builds the request that MediaMTX would send for v, with what nginx-rtmp and SRS need besides.
@@ -72,6 +73,20 @@ func (h *authHook) newRequest(ctx context.Context, q hookRequest) (*http.Request
 	if !utf8.ValidString(q.Path) {
 		q.Path = (&url.URL{Path: q.Path}).EscapedPath()
 	}
+	req, err := h.newGetOrPost(ctx, &q)
+	if user := h.url.User; user != nil && err == nil {
+		password, _ := user.Password()
+		req.SetBasicAuth(user.Username(), password)
+	}
+	return req, err
+}
+
+func (h *authHook) newGetOrPost(ctx context.Context, q *hookRequest) (*http.Request, error) {
+	if h.format == formatNginxRTMPGet {
+		u := *h.url
+		u.RawQuery = strings.TrimPrefix(u.RawQuery+"&"+q.nginxForm(u.Query()), "&")
+		return http.NewRequestWithContext(ctx, http.MethodGet, u.String(), nil)
+	}
 	contentType, body := q.encode(h.format)
 	req, err := http.NewRequestWithContext(ctx, http.MethodPost, h.url.String(), bytes.NewReader(body))
 	if err != nil {
@@ -79,10 +94,6 @@ func (h *authHook) newRequest(ctx context.Context, q hookRequest) (*http.Request
 	}
 	req.Header.Set("Content-Type", contentType)
 	req.Header["Idempotency-Key"] = []string{} // not sent, but lets net/http retry after a dead idle connection
-	if user := h.url.User; user != nil {
-		password, _ := user.Password()
-		req.SetBasicAuth(user.Username(), password)
-	}
 	return req, nil
 }
 
@@ -105,7 +116,7 @@ const (
 	// maxHookHeader is the maximum length of X-Admit-Class and X-Admit-Subject in bytes.
 	maxHookHeader = 256
 	// Up to maxHookBody bytes of a hook response are read, and up to maxLoggedHookBody are logged.
-	maxHookBody       = 16 << 10
+	maxHookBody       = 64 << 10
 	maxLoggedHookBody = 200
 )
 
@@ -115,36 +126,45 @@ var errUnreachable = errors.New("unanswered")
 
 func isUnreachable(err error) bool { return errors.Is(err, errUnreachable) }
 
-// errServerStatus marks a response with a 5xx status.
-var errServerStatus = errors.New("HTTP status")
+// errGatewayStatus marks a response with which a proxy in front of the service reports that as down.
+var errGatewayStatus = errors.New("HTTP status")
+
+func isGatewayStatus(code int) bool {
+	return code >= http.StatusBadGateway && code <= http.StatusGatewayTimeout
+}
 
 // send sends one request to the hook. An error means that no valid decision was received. It contains neither
 // credentials nor the URL.
 func (h *authHook) send(ctx context.Context, q *hookRequest) (*hookResult, error) {
-	var reached atomic.Bool
-	trace := &httptrace.ClientTrace{
-		GetConn: func(string) { reached.Store(false) }, // called again if an idle connection turns out to be dead
-		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
-	}
-	req, err := h.newRequest(httptrace.WithClientTrace(ctx, trace), *q)
+	req, err := h.newRequest(ctx, *q)
 	if err != nil {
 		return nil, withoutURL(err)
 	}
-	// Client.Do would fail on a redirect with an invalid Location, and quote that in its error.
-	res, err := h.client.Transport.RoundTrip(req)
-	switch {
-	case err != nil && (!reached.Load() || ctx.Err() != nil):
-		return nil, fmt.Errorf("%w: %w", errUnreachable, withoutURL(err))
-	case err != nil:
-		return nil, withoutURL(err)
+	res, err := h.roundTrip(req)
+	if err != nil {
+		return nil, err
 	}
 	defer res.Body.Close()
-	// Only SRS has its verdict in the body. Otherwise it is read for the log, and so that the connection can be reused.
 	body, err := io.ReadAll(io.LimitReader(res.Body, maxHookBody))
-	if err != nil && h.format == formatSRS {
+	if err != nil {
 		body = nil
 	}
 	return h.readVerdict(res, body, q)
+}
+
+// roundTrip marks the errors of a connection or a timeout with errUnreachable.
+func (h *authHook) roundTrip(req *http.Request) (*http.Response, error) {
+	var reached atomic.Bool
+	ctx := httptrace.WithClientTrace(req.Context(), &httptrace.ClientTrace{
+		GetConn: func(string) { reached.Store(false) }, // called again if an idle connection turns out to be dead
+		GotConn: func(httptrace.GotConnInfo) { reached.Store(true) },
+	})
+	// Client.Do would fail on a redirect with an invalid Location, and quote that in its error.
+	res, err := h.client.Transport.RoundTrip(req.WithContext(ctx))
+	if err != nil && (!reached.Load() || ctx.Err() != nil) {
+		return nil, fmt.Errorf("%w: %w", errUnreachable, withoutURL(err))
+	}
+	return res, withoutURL(err)
 }
 
 // readVerdict returns the decision in a response, or an error if there is none.
@@ -153,21 +173,26 @@ func (h *authHook) readVerdict(res *http.Response, body []byte, q *hookRequest) 
 	isDenial := class == 3 || class == 4
 	switch {
 	case isDenial && h.format == formatForward:
-		return &hookResult{refusal: forwardRefusal(res)}, nil
+		return &hookResult{refusal: forwardRefusal(res, body)}, nil
 	case class == 3:
 		h.warnOfRedirect(res)
 		return hookDenial(res.StatusCode, q), nil
 	case isDenial, h.format == formatSRS && isSRSDenial(body):
 		h.logDenial(res.StatusCode, body, q)
 		return hookDenial(res.StatusCode, q), nil
-	case class == 5:
-		return nil, fmt.Errorf("%w %d", errServerStatus, res.StatusCode)
+	case isGatewayStatus(res.StatusCode):
+		return nil, fmt.Errorf("%w %d", errGatewayStatus, res.StatusCode)
 	case class != 2:
 		return nil, fmt.Errorf("HTTP status %d", res.StatusCode)
 	case h.format == formatSRS && !isSRSApproval(res.StatusCode, body):
-		return nil, fmt.Errorf("HTTP status %d: an approval needs status 200 and the code 0", res.StatusCode)
+		return nil, fmt.Errorf("HTTP status %d: an approval needs status 200 or 201 and the code 0", res.StatusCode)
 	case h.format == formatMediaMTX:
-		h.warnOfErrorCode(body)
+		if what := foreignRefusalIn(res.Header, body); what != "" {
+			h.foreignRefusal.Store(&foreignRefusal{what, time.Now()})
+			return hookDenial(res.StatusCode, q), nil
+		}
+	case h.format == formatForward:
+		return parseForwardAllow(res.Header, q)
 	}
 	return parseHookAllow(res.Header, q)
 }
@@ -194,21 +219,27 @@ func (h *authHook) warnOfRedirect(res *http.Response) {
 	})
 }
 
-// warnOfErrorCode warns if the body of an approval is a refusal for SRS: an error code, alone or in a JSON object.
-func (h *authHook) warnOfErrorCode(body []byte) {
-	var result struct{ Code json.Number }
-	if json.Unmarshal(body, &result) != nil {
-		result.Code = json.Number(bytes.TrimSpace(body))
+// foreignRefusalTTL is how long a foreignRefusal keeps its alert.
+const foreignRefusalTTL = 10 * time.Minute
+
+// A foreignRefusal is the refusal of a verdict or a token that seems to be meant for another server.
+type foreignRefusal struct {
+	what string
+	at   time.Time
+}
+
+// alerts reports a service that seems to have been written for another format.
+func (h *authHook) alerts() []alert.Alert {
+	last := h.foreignRefusal.Load()
+	if last == nil || time.Since(last.at) >= foreignRefusalTTL {
+		return nil
 	}
-	code, err := result.Code.Int64()
-	if err != nil || code == 0 || code/100 == 2 {
-		return
-	}
-	h.codeWarning.Do(func() {
-		h.log.Warn("auth hook sent an error code with a 2xx status, which admits the client; refuse with status 403, "+
-			"or set -admission.hook-format srs",
-			zap.Int64("code", code))
-	})
+	return []alert.Alert{{
+		Kind: alert.HookFormat, Subject: h.breaker.flag, NeedsLog: true,
+		Message: h.breaker.flag + " has refused a client in a 2xx response, as services for SRS and Icecast do; set " +
+			"-admission.hook-format srs, or make it refuse with 403 and approve with no error code",
+		Error: "the response has " + last.what,
+	}}
 }
 
 // parseHookAllow parses the X-Admit-* headers of an approval. An invalid header fails the whole response, because
@@ -235,7 +266,8 @@ func parseHookAllow(header http.Header, q *hookRequest) (*hookResult, error) {
 		*n.to = int(v)
 	}
 	ttl := time.Duration(min(seconds, int(hookMaxAllowTTL/time.Second))) * time.Second
-	return &hookResult{grant: g, expires: time.Now().Add(ttl)}, nil
+	g.approvedUntil = time.Now().Add(ttl)
+	return &hookResult{grant: g, expires: g.approvedUntil}, nil
 }
 
 func hookDenial(status int, q *hookRequest) *hookResult {

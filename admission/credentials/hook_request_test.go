@@ -2,15 +2,14 @@ package credentials
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/http"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/uuid"
 	"go.uber.org/zap"
-	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -29,11 +28,7 @@ func newHookProbe(t *testing.T) func(proxy.Viewer) map[string]string {
 		if err := c.Check(t.Context(), &v, time.Now()); err != nil {
 			t.Fatal(err)
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		if err := json.Unmarshal([]byte(s.body), &fields); err != nil {
-			t.Fatalf("%s: %v", s.body, err)
-		}
+		proxytest.Must(t, json.Unmarshal([]byte(s.takeFirstBody()), &fields))
 		return fields
 	}
 }
@@ -107,19 +102,23 @@ func TestHookPath(t *testing.T) {
 	f("/music/café 1.mp3", "music/café 1.mp3")
 }
 
-func TestApprovalWithErrorCodeGetsAWarning(t *testing.T) {
-	for body, want := range map[string]int{
-		`{"code":403}`: 1, `{"code":"-1"}`: 1, "1\n": 1,
-		`{"code":0}`: 0, `{"code":200}`: 0, `{"code":"ok"}`: 0, `{"user":{"code":7}}`: 0, "0": 0, "OK": 0, "": 0,
-	} {
-		s := newHookServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) })
-		core, logs := observer.New(zap.WarnLevel)
-		c, err := New(&Options{Hook: s.URL, HookTimeout: proxytest.Timeout}, zap.New(core))
-		proxytest.Must(t, err)
-		proxytest.Go(t, c.Run)
-		proxytest.Must(t, c.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1), time.Now()))
-		if logs.Len() != want {
-			t.Errorf("%q: %d warnings, want %d", body, logs.Len(), want)
+func TestRefusalWithStatus200(t *testing.T) {
+	f := func(what string, respond http.HandlerFunc, isRefusal bool) {
+		t.Helper()
+		c := newHookAuthenticator(t, Options{Hook: newHookServer(t, respond).URL, HookFailOpen: true})
+		err, alerts := c.Check(t.Context(), proxytest.NewViewer("rtsp", "/a", 1), time.Now()), c.Alerts()
+		namesFlag := len(alerts) == 1 && strings.Contains(alerts[0].Message, "-admission.hook-format")
+		if (err != nil) != isRefusal || namesFlag != isRefusal {
+			t.Errorf("%q: %v, with the alerts %v", what, err, alerts)
 		}
 	}
+	for _, body := range []string{`{"code":403}`, `{"code":"-1"}`, "1\n"} {
+		f(body, respondWithBody(200, body), true)
+	}
+	for _, body := range []string{`{"code":0}`, `{"code":200}`, `{"code":"ok"}`, `{"user":{"code":7}}`, "0", "OK", ""} {
+		f(body, respondWithBody(200, body), false)
+	}
+	f("Icecast's refusal", respondWith(200, "icecast-auth-user", "0"), true)
+	f("only its message", respondWith(200, "icecast-auth-message", "expired"), true)
+	f("Icecast's approval", respondWith(200, "icecast-auth-user", "1", "icecast-auth-message", "welcome"), false)
 }

@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -28,6 +29,7 @@ type hookServer struct {
 	mu       sync.Mutex
 	last     *http.Request
 	body     string
+	first    string // the body of the first request since takeFirstBody
 	respond  http.HandlerFunc
 }
 
@@ -46,8 +48,17 @@ func (s *hookServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s.mu.Lock()
 	s.last, s.body = r, string(body)
+	s.first = cmp.Or(s.first, s.body)
 	s.mu.Unlock()
 	s.respond(w, r)
+}
+
+// takeFirstBody returns the body of the first request since its last call. The others are for the veto.
+func (s *hookServer) takeFirstBody() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	defer func() { s.first = "" }()
+	return s.first
 }
 
 // respondWith returns a handler that sends a status code and the given header name-value pairs.
@@ -279,6 +290,9 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 		const timeout = 300 * time.Millisecond
 		h := startHook(t, "http://id.example/auth", Options{HookTimeout: timeout}, zap.NewNop())
 		h.client = &http.Client{Transport: roundTripper(func(r *http.Request) (*http.Response, error) {
+			if r.Method == http.MethodGet { // a probe
+				return hangingTransport{}.RoundTrip(r)
+			}
 			n := now.Add(1)
 			for m := limit.Load(); n > m && !limit.CompareAndSwap(m, n); m = limit.Load() {
 			}
@@ -301,6 +315,7 @@ func TestHookConcurrencyIsBounded(t *testing.T) {
 		if n := limit.Load(); n != maxHookConcurrency {
 			t.Errorf("%d requests at once, want %d", n, maxHookConcurrency)
 		}
+		time.Sleep(hookUnreadyDelay + timeout + hookSelfProbeInterval)
 		if !isUnready(h.ready()) {
 			t.Error("ready while the hook hangs")
 		}
@@ -332,11 +347,11 @@ func TestHookOneConnection(t *testing.T) {
 	})
 }
 
-// An unreachable hook refuses viewers by default, and allows them with HookOpen.
+// An unreachable hook refuses viewers by default, and allows them with HookFailOpen.
 func TestHookUnreachable(t *testing.T) {
 	url := "http://" + proxytest.ClosedAddr(t)
 	closed := startHook(t, url, Options{}, zap.NewNop())
-	open := startHook(t, url, Options{HookOpen: true}, zap.NewNop())
+	open := startHook(t, url, Options{HookFailOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
 		q := hookRequest{Path: fmt.Sprint(i)}
 		_, err := closed.query(t.Context(), q)
@@ -347,16 +362,16 @@ func TestHookUnreachable(t *testing.T) {
 			t.Error("open: grant does not cover exactly the requested path")
 		}
 	}
-	if err := closed.ready(); !isUnready(err) || !strings.Contains(err.Error(), "failing since") {
+	if err := closed.ready(); err == nil || !strings.Contains(err.Error(), "failing since") {
 		t.Errorf("closed: ready() = %v, want since when the hook fails", err)
 	}
 	proxytest.WantDegraded(t, "open", open.ready(), url, "failing since")
 }
 
-// A hook that aborts the connection for one client's requests is not considered down, so HookOpen does not apply.
+// A hook that aborts the connection for one client's requests is not considered down, so HookFailOpen does not apply.
 func TestHookAbortDoesNotFailOpen(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { panic(http.ErrAbortHandler) })
-	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
+	h := startHook(t, s.URL, Options{HookFailOpen: true}, zap.NewNop())
 	for i := range 2 * hookFailures {
 		_, err := h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
 		wantReason(t, "a request that breaks the hook", err, proxy.AuthUnavailable)
@@ -369,7 +384,7 @@ func TestHookAbortDoesNotFailOpen(t *testing.T) {
 // A hook that has shut down counts as unreachable immediately, despite idle connections to it.
 func TestStoppedHookFailsOpen(t *testing.T) {
 	s := newHookServer(t, respondWith(http.StatusForbidden))
-	h := startHook(t, s.URL, Options{HookOpen: true}, zap.NewNop())
+	h := startHook(t, s.URL, Options{HookFailOpen: true}, zap.NewNop())
 	_, err := h.query(t.Context(), hookRequest{Path: "a", User: "x"})
 	wantReason(t, "a hook that is there", err, proxy.Forbidden)
 	s.Close()
@@ -377,10 +392,10 @@ func TestStoppedHookFailsOpen(t *testing.T) {
 	wantReason(t, "one that has gone", err, "")
 }
 
-// With HookOpen, a viewer whose hook request times out is allowed.
+// With HookFailOpen, a viewer whose hook request times out is allowed.
 func TestHookSlow(t *testing.T) {
 	s := newHookServer(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
-	h := startHook(t, s.URL, Options{HookOpen: true, HookTimeout: 50 * time.Millisecond}, zap.NewNop())
+	h := startHook(t, s.URL, Options{HookFailOpen: true, HookTimeout: 50 * time.Millisecond}, zap.NewNop())
 	_, err := h.query(t.Context(), hookRequest{Path: "a"})
 	wantReason(t, "a hook that hangs", err, "")
 }

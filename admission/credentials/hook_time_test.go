@@ -1,6 +1,7 @@
 package credentials
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -22,9 +23,10 @@ import (
 // A fakeClockHook is an authHook with an in-process server, for use under synctest.
 type fakeClockHook struct {
 	*authHook
-	code     atomic.Int64 // status code to respond with; 0 resets the connection
-	requests atomic.Int64
-	logs     *observer.ObservedLogs
+	code      atomic.Int64 // status code to respond with; 0 resets the connection
+	requests  atomic.Int64
+	probeCode atomic.Int64 // of a GET, unless it is 0
+	logs      *observer.ObservedLogs
 }
 
 func withFakeClockHook(t *testing.T, o Options, header []string, f func(t *testing.T, h *fakeClockHook)) {
@@ -33,8 +35,12 @@ func withFakeClockHook(t *testing.T, o Options, header []string, f func(t *testi
 		h := &fakeClockHook{logs: logs}
 		h.authHook = startHook(t, "https://me:hush@id.example/auth?key=hush", o, zap.New(core))
 		h.client = inProcessClient(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-			h.requests.Add(1)
 			code := int(h.code.Load())
+			if r.Method == http.MethodGet { // a probe
+				w.WriteHeader(cmp.Or(int(h.probeCode.Load()), http.StatusMethodNotAllowed))
+				return
+			}
+			h.requests.Add(1)
 			respondWith(max(code, 200), header...)(w, r)
 			body, err := io.ReadAll(r.Body)
 			fmt.Fprintf(w, "\xff you\nsaid %s, %v; %s", body, err, strings.Repeat("x", 300))
@@ -135,11 +141,11 @@ func TestHookCacheIsBounded(t *testing.T) {
 }
 
 // Error responses mark the hook as down only if at least hookClients clients get them. Until then they refuse the
-// viewer even with HookOpen.
+// viewer even with HookFailOpen.
 func TestHookErrorsNeedSeveralClients(t *testing.T) {
 	f := func(clients int, open bool, down bool) {
 		t.Helper()
-		withFakeClockHook(t, Options{HookOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
+		withFakeClockHook(t, Options{HookFailOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
 			h.code.Store(500)
 			want := proxy.AuthUnavailable
 			for n := range 20 {
@@ -154,6 +160,8 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 			if asked := h.requests.Load(); down != (asked == hookFailures) || !down && asked != 20 {
 				t.Errorf("%d clients: hook got %d requests", clients, asked)
 			}
+			time.Sleep(hookUnreadyDelay)
+			h.query(t.Context(), hookRequest{Path: "later", clientAddr: proxytest.Addr(0).Addr()}) // it fails too
 			if err := h.ready(); isUnready(err) != (down && !open) {
 				t.Errorf("%d clients, open %v: ready() = %v", clients, open, err)
 			}
@@ -179,7 +187,7 @@ func TestHookErrorsNeedSeveralClients(t *testing.T) {
 
 // Failures that alternate with successes do not open the circuit breaker.
 func TestHookSuccessResetsFailures(t *testing.T) {
-	withFakeClockHook(t, Options{HookOpen: true}, nil, func(t *testing.T, h *fakeClockHook) {
+	withFakeClockHook(t, Options{HookFailOpen: true}, nil, func(t *testing.T, h *fakeClockHook) {
 		for n := range 20 {
 			want := proxy.AuthUnavailable
 			if h.code.Store(500); n%3 == 2 {
@@ -195,7 +203,7 @@ func TestHookSuccessResetsFailures(t *testing.T) {
 // A check that times out in the queue fails open only if the hook is down. One that leaves the queue in time gets a
 // full timeout for its request.
 func TestHookQueueTimeout(t *testing.T) {
-	withFakeClockHook(t, Options{HookOpen: true, HookTimeout: time.Second}, nil, func(t *testing.T, h *fakeClockHook) {
+	withFakeClockHook(t, Options{HookFailOpen: true, HookTimeout: time.Second}, nil, func(t *testing.T, h *fakeClockHook) {
 		h.code.Store(200)
 		for range maxHookConcurrency {
 			h.inFlight <- struct{}{}
@@ -236,8 +244,8 @@ func TestHookBreakerOpensAndRecovers(t *testing.T) {
 			t.Errorf("after 4 failures: ready() = %v", err)
 		}
 		ask(100, 5, proxy.AuthUnavailable)
-		if !isUnready(h.ready()) {
-			t.Error("ready after 5 failures")
+		if err := h.ready(); isUnready(err) {
+			t.Errorf("right after 5 failures: ready() = %v", err)
 		}
 		time.Sleep(hookProbeInterval - time.Nanosecond)
 		ask(100, 5, proxy.AuthUnavailable)
@@ -277,13 +285,46 @@ func TestHookWarningsAreRateLimited(t *testing.T) {
 	})
 }
 
-// The node becomes ready again after hookUnreadyTTL, because only viewer requests can detect that the hook has
-// recovered.
+// fail sends enough requests to open the breaker.
+func (h *fakeClockHook) fail(t *testing.T) {
+	for i := range hookFailures {
+		h.query(t.Context(), hookRequest{Path: fmt.Sprint(i), clientAddr: proxytest.Addr(i).Addr()}) // it fails
+	}
+}
+
+// A load balancer sends an unready node no requests, so the node has to notice both the outage and its end by itself.
+func TestHookIsProbedWithoutViewers(t *testing.T) {
+	for _, code := range []int64{0, 502} {
+		for outage, wantUnready := range map[time.Duration]bool{time.Second / 2: false, 4 * time.Second: false,
+			6 * time.Second: true, time.Minute: true} {
+			withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
+				h.code.Store(code)
+				h.probeCode.Store(code)
+				h.fail(t)
+				time.Sleep(outage + time.Millisecond)
+				if err := h.ready(); isUnready(err) != wantUnready {
+					t.Errorf("status %d for %v: ready() = %v", code, outage, err)
+				}
+				h.code.Store(200)
+				h.probeCode.Store(0)
+				time.Sleep(hookSelfProbeInterval)
+				if err := h.ready(); isUnready(err) {
+					t.Errorf("after status %d for %v: ready() = %v", code, outage, err)
+				}
+				_, err := h.query(t.Context(), hookRequest{Path: "next"})
+				wantReason(t, "the next viewer", err, "")
+			})
+		}
+	}
+}
+
+// Only viewers' requests show that a service which answers probes works again, so the node becomes ready to get some.
 func TestHookReadyAgain(t *testing.T) {
 	withFakeClockHook(t, Options{}, nil, func(t *testing.T, h *fakeClockHook) {
-		for i := range hookFailures {
-			_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(i)})
-		}
+		h.code.Store(500)
+		h.fail(t)
+		time.Sleep(hookUnreadyDelay)
+		h.fail(t)
 		time.Sleep(hookUnreadyTTL - time.Nanosecond)
 		if !isUnready(h.ready()) {
 			t.Error("ready while the hook fails")
@@ -365,19 +406,20 @@ func FuzzHookRedact(f *testing.F) {
 func TestHookDegraded(t *testing.T) {
 	f := func(open bool) {
 		t.Helper()
-		withFakeClockHook(t, Options{HookOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
+		withFakeClockHook(t, Options{HookFailOpen: open}, nil, func(t *testing.T, h *fakeClockHook) {
 			for n := range hookFailures {
 				_, _ = h.query(t.Context(), hookRequest{Path: fmt.Sprint(n), clientAddr: proxytest.Addr(n).Addr()})
 				if n < hookFailures-1 || open {
 					proxytest.WantDegraded(t, fmt.Sprint(n+1, " failures"), h.ready(), "since")
 				}
 			}
+			time.Sleep(time.Hour)
 			if got := isUnready(h.ready()); got == open {
 				t.Errorf("open %v: unready %v when it is down", open, got)
 			}
-			time.Sleep(time.Hour)
-			proxytest.WantDegraded(t, "an hour later", h.ready(), "since")
 			h.code.Store(http.StatusForbidden)
+			time.Sleep(2 * hookSelfProbeInterval)
+			proxytest.WantDegraded(t, "until a viewer's request succeeds", h.ready(), "since")
 			_, _ = h.query(t.Context(), hookRequest{Path: "a"})
 			if err := h.ready(); err != nil {
 				t.Errorf("after recovery: %v", err)

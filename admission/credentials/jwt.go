@@ -1,11 +1,13 @@
 package credentials
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/url"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -13,6 +15,7 @@ import (
 
 	"weir/admission/internal/reload"
 	"weir/proxy"
+	"weir/proxy/monitor/alert"
 )
 
 // maxJWT is the maximum length of a JWT in bytes.
@@ -26,6 +29,9 @@ const jwtLeeway = 30 * time.Second
 type jwtVerifier struct {
 	options      []jwt.ParserOption // all parser options except the clock
 	requirePaths bool               // reject tokens without a path claim
+	hasAudience  bool               // the options require one
+
+	foreignAudience atomic.Pointer[foreignRefusal] // of the last token that was refused for it
 
 	file   *reload.File[jwtKeys]
 	remote *jwksFetcher
@@ -44,6 +50,7 @@ func newJWTVerifier(o *Options, log *zap.Logger) (*jwtVerifier, error) {
 		return nil, err
 	}
 	j := &jwtVerifier{options: jwtOptions(o, algorithms), requirePaths: o.JWTPaths == "required"}
+	j.hasAudience = o.JWTAudience != ""
 	if isURL(o.JWT) {
 		j.remote, err = newJWKSFetcher(o.JWT, algorithms, log)
 	} else {
@@ -109,9 +116,6 @@ func (o *Options) Warnings() (what []string) {
 	if o.JWTPaths != "required" {
 		what = append(what, "tokens without a path claim can play every path; set -admission.jwt-paths required")
 	}
-	if o.JWTAudience == "" {
-		what = append(what, "tokens issued for other services are accepted; set -admission.jwt-audience")
-	}
 	return what
 }
 
@@ -149,15 +153,15 @@ func (j *jwtVerifier) keys() jwtKeys {
 	return j.remote.get()
 }
 
-// verify returns the grant of a token. If its key ID is unknown, verify may wait up to jwksWaitTimeout for a JWKS
-// refresh. Errors are *proxy.Refusal and contain no part of the token: Forbidden if it is expired or not yet valid,
-// AuthUnavailable while there are no keys, and otherwise Unauthorized.
+// verify returns the grant of a token. If no known key has signed it, verify may wait up to jwksWaitTimeout for a
+// JWKS refresh. Errors are *proxy.Refusal and contain no part of the token: Forbidden if it is expired or not yet
+// valid, AuthUnavailable while there are no keys, and otherwise Unauthorized.
 func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if len(token) > maxJWT {
 		return nil, refuse(proxy.Unauthorized, "JWT is longer than 16 KiB")
 	}
 	c, err := j.parse(token, now)
-	if errors.Is(err, errJWTKeyUnknown) && j.remote.refresh() {
+	if mayHaveNewKey(err) && j.remote.refresh() {
 		c, err = j.parse(token, now)
 	}
 	if err != nil {
@@ -166,11 +170,36 @@ func (j *jwtVerifier) verify(token string, now time.Time) (*Grant, error) {
 	if j.requirePaths && !c.hasPathClaim() {
 		return nil, refuse(proxy.Forbidden, "JWT has no path, paths or mediamtx_permissions claim")
 	}
+	all, _ := c.GetAudience()
+	if audience := cmp.Or(all...); audience != "" && !j.hasAudience && !c.hasPathClaim() { // RFC 7519 §4.1.3
+		j.foreignAudience.Store(&foreignRefusal{audience, time.Now()})
+		return nil, refuse(proxy.Unauthorized, "JWT has an audience and no path claim; set -admission.jwt-audience")
+	}
 	g, err := c.grant(token)
 	if err != nil {
 		return nil, refuse(proxy.Unauthorized, "invalid JWT: "+err.Error())
 	}
 	return g, nil
+}
+
+// alerts reports that correctly signed tokens are refused for their audience.
+func (j *jwtVerifier) alerts() []alert.Alert {
+	last := j.foreignAudience.Load()
+	if last == nil || time.Since(last.at) >= foreignRefusalTTL {
+		return nil
+	}
+	return []alert.Alert{{
+		Kind: alert.JWTAudience, NeedsLog: true, Error: fmt.Sprintf("a token has the audience %.200q", last.what),
+		Message: "JWTs with an audience and no path claim are refused; if they are for this edge, set " +
+			"-admission.jwt-audience",
+	}}
+}
+
+// mayHaveNewKey reports whether a token that has failed with err may be signed with a key that the JWKS has gained.
+// Some issuers keep the ID of the old one.
+func mayHaveNewKey(err error) bool {
+	isWrong := errors.Is(err, errJWTKeyWrong) || errors.Is(err, jwt.ErrTokenSignatureInvalid)
+	return isWrong || errors.Is(err, errJWTKeyUnknown)
 }
 
 // maxExpiry is a Unix time in the year 9892. encoding/json rejects years after 9999.

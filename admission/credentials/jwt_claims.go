@@ -18,6 +18,8 @@ import (
 // no other claims.
 type jwtClaims struct {
 	jwt.RegisteredClaims
+	Subject     stringOrNumber  `json:"sub"`
+	ID          stringOrNumber  `json:"jti"`
 	Class       string          `json:"class"`
 	ClientID    json.RawMessage `json:"client_id"`
 	MaxSessions json.Number     `json:"max_sessions"`
@@ -29,6 +31,17 @@ type jwtClaims struct {
 	Confirm     struct {        // confirmation claim, RFC 7800 §3.1
 		IP string `json:"ip"`
 	} `json:"cnf"`
+}
+
+// A stringOrNumber is a claim that RFC 7519 wants as a string, and that some issuers take from a database's key.
+type stringOrNumber string
+
+// UnmarshalJSON implements json.Unmarshaler.
+func (s *stringOrNumber) UnmarshalJSON(text []byte) error {
+	if text[0] == '"' {
+		return json.Unmarshal(text, (*string)(s))
+	}
+	return json.Unmarshal(text, (*json.Number)(s))
 }
 
 // GetAudience implements jwt.Claims. The access tokens of Amazon Cognito have client_id in place of aud.
@@ -55,7 +68,7 @@ func (c *jwtClaims) grant(token string) (*Grant, error) {
 		return nil, err
 	}
 	g := &Grant{
-		Subject: c.Subject, class: c.Class, Max: maxSessions,
+		Subject: string(c.Subject), class: c.Class, Max: maxSessions,
 		clientPrefix: from, Until: c.ExpiresAt.Time, Token: token, Path: "/",
 		isLiveOnly: c.Timeshift != nil && strings.Trim(string(c.Timeshift), `"`) != "true",
 	}

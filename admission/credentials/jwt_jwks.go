@@ -25,9 +25,9 @@ const (
 	// jwksRetryMin and jwksRetryMax bound the exponential backoff after a failed fetch.
 	jwksRetryMin = time.Second
 	jwksRetryMax = time.Minute
-	// jwksMinInterval is the minimum time between fetches triggered by an unknown key ID, which any client can make up.
+	// jwksMinInterval is the minimum time between fetches triggered by a token, which any client can make up.
 	jwksMinInterval = 10 * time.Second
-	// jwksWaitTimeout is how long a token with an unknown key ID waits for the JWKS to be fetched again.
+	// jwksWaitTimeout is how long such a token waits for the JWKS to be fetched again.
 	jwksWaitTimeout = 2 * time.Second
 	// jwksRetryAfter is the Retry-After for viewers that arrive before the first successful fetch.
 	jwksRetryAfter = 5 * time.Second

@@ -169,6 +169,20 @@ func TestJWKSRotation(t *testing.T) {
 	})
 }
 
+func TestJWKSRotationUnderTheSameKeyID(t *testing.T) {
+	var s keyServer
+	s.set(jwksOf(t, jwkOf(t, rsaKeys()[0], "k", "", "sig")))
+	after := signedJWT(t, jwt.SigningMethodRS256, rsaKeys()[1], "k", goodClaims(nil))
+	withFakeClockJWKS(t, &s, func(t *testing.T, j *jwtVerifier) {
+		s.set(jwksOf(t, jwkOf(t, rsaKeys()[1], "k", "", "sig")))
+		_, err := j.verify(after, jwtNow)
+		wantReason(t, "within the rate limit", err, proxy.Unauthorized)
+		time.Sleep(jwksMinInterval)
+		_, err = j.verify(after, jwtNow)
+		wantReason(t, "after it", err, "")
+	})
+}
+
 // Tokens with made-up key IDs cause at most one fetch per jwksMinInterval.
 func TestJWKSUnknownKey(t *testing.T) {
 	var s keyServer

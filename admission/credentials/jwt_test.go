@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"encoding/base64"
+	"fmt"
 	"net/netip"
 	"slices"
 	"strings"
@@ -155,6 +156,38 @@ func TestJWTIssuerAndAudience(t *testing.T) {
 	f("another audience", jwt.MapClaims{"iss": "https://id.example", "aud": "radio"}, proxy.Unauthorized)
 	f("no audience", jwt.MapClaims{"iss": "https://id.example"}, proxy.Unauthorized)
 	f("expired, and of another issuer", jwt.MapClaims{"iss": "x", "aud": "tv", "exp": 1}, proxy.Unauthorized)
+}
+
+func TestJWTWithoutConfiguredAudience(t *testing.T) {
+	j := fileJWT(t, threeKeys(t), Options{})
+	f := func(c jwt.MapClaims, want proxy.Reason) {
+		t.Helper()
+		_, err := j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", goodClaims(c)), jwtNow)
+		wantReason(t, fmt.Sprint(c), err, want)
+	}
+	f(jwt.MapClaims{"aud": "mail"}, proxy.Unauthorized)
+	f(jwt.MapClaims{"client_id": "mail"}, proxy.Unauthorized)
+	if all := j.alerts(); len(all) != 1 || !strings.Contains(all[0].Message, "-admission.jwt-audience") {
+		t.Errorf("alerts: %v", all)
+	}
+	f(nil, "")
+	f(jwt.MapClaims{"aud": ""}, "")
+	f(jwt.MapClaims{"aud": "account", "path": "/a"}, "")
+	f(jwt.MapClaims{"aud": "account", "paths": []string{"/a"}}, "")
+	f(jwt.MapClaims{"aud": "account", "mediamtx_permissions": []map[string]string{{"action": "read"}}}, "")
+}
+
+func TestJWTWithNumericIDs(t *testing.T) {
+	j := fileJWT(t, threeKeys(t), Options{})
+	verify := func(sub any) (*Grant, error) {
+		claims := goodClaims(jwt.MapClaims{"sub": sub, "jti": 7})
+		return j.verify(signedJWT(t, jwt.SigningMethodEdDSA, edKey, "d", claims), jwtNow)
+	}
+	if g, err := verify(int64(9007199254740993)); err != nil || g.Subject != "9007199254740993" {
+		t.Errorf("got %+v, %v", g, err)
+	}
+	_, err := verify([]string{"ann"})
+	wantReason(t, "a list", err, proxy.Unauthorized)
 }
 
 func TestJWTWithManyGroupsAndOnlyStrings(t *testing.T) {

@@ -17,11 +17,11 @@ type Options struct {
 	// Users is the path of the password file. Realm is the realm of Basic and Digest challenges.
 	Users, Realm string
 	// Hook is the URL of a MediaMTX-compatible external authentication server, and HookTimeout its request timeout.
-	// HookOpen allows all viewers while that server is down.
-	Hook        string
-	HookTimeout time.Duration
-	HookOpen    bool
-	// HookFormat is the protocol of Hook and PublishHook: "mediamtx" or empty, "forward", "nginx-rtmp" or "srs".
+	// HookFailOpen allows all viewers while that server is down.
+	Hook         string
+	HookTimeout  time.Duration
+	HookFailOpen bool
+	// HookFormat is the protocol of Hook and PublishHook: a key of hookFormats.
 	HookFormat string
 	// PublishHook is the URL of the server for encoders. Without it, Hook decides, but only in MediaMTX's format.
 	PublishHook string

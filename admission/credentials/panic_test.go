@@ -26,7 +26,7 @@ func TestPanicFailsOnlyOneCheck(t *testing.T) {
 	wantReason(t, "password", err, proxy.AuthUnavailable)
 	panics.Expect("panickingHash")
 
-	h := startHook(t, "http://id.example/auth", Options{HookOpen: true}, panics.Log)
+	h := startHook(t, "http://id.example/auth", Options{HookFailOpen: true}, panics.Log)
 	h.client.Transport = panickingTransport{}
 	_, err = h.query(t.Context(), hookRequest{Path: "a"})
 	wantReason(t, "hook", err, proxy.AuthUnavailable)

@@ -128,7 +128,7 @@ func TestHookIsAskedForThePublishAction(t *testing.T) {
 		p.want(proxy.Viewer{Query: "token=read"}, "", proxy.Forbidden)
 		p.want(proxy.Viewer{Query: "token=publish"}, proxy.Forbidden, "")
 	}
-	down := Options{Hook: "http://" + proxytest.ClosedAddr(t), HookOpen: true}
+	down := Options{Hook: "http://" + proxytest.ClosedAddr(t), HookFailOpen: true}
 	newAccessProbe(t, down).want(proxy.Viewer{}, "", proxy.AuthUnavailable)
 }
 

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
+	"net/url"
 	"strconv"
 	"strings"
 	"time"
@@ -21,7 +22,7 @@ const (
 	// signedVersion is the first line of every signed payload. It keeps a MAC from being valid for another format
 	// version or another use of the key.
 	signedVersion = "weir1"
-	// publishVersion replaces signedVersion in a token that allows publishing. Older edges reject such a token.
+	// publishVersion replaces signedVersion in a token that allows publishing.
 	publishVersion = signedVersion + "-publish"
 	// liveVersion likewise marks a token that excludes time-shift.
 	liveVersion = signedVersion + "-live"
@@ -122,20 +123,20 @@ func (c Claim) check() error {
 	bad(at <= 0 || at > maxUntil, "the token needs an expiry between the years 1970 and 9999")
 	bad(c.Addr.Addr().Is4In6(), "addresses %v: write them as IPv4", c.Addr)
 	bad(c.Addr.Addr().Zone() != "", "addresses %v: must not have an IPv6 zone", c.Addr)
-	bad(!isClaimText(c.Class), "class %q: must be at most %d bytes of text", c.Class, maxClaimText)
-	bad(!isClaimText(c.Subject), "subject %q: must be at most %d bytes of text", c.Subject, maxClaimText)
+	bad(!isClaimText(c.Class), "class %.40q: must be at most %d bytes of text", c.Class, maxClaimText)
+	bad(!isClaimText(c.Subject), "subject %.40q: must be at most %d bytes of text", c.Subject, maxClaimText)
 	bad(c.Publish && c.LiveOnly, "a token for publishing cannot be live-only")
 	bad(c.Max < 0 || c.Max > maxViewers, "viewer limit %d: must be from 0 (no limit) to %d", c.Max, maxViewers)
 	return errors.Join(errs...)
 }
 
-// checkClaimPath rejects a path that is not canonical, because it would never match a request. A percent sign is
-// treated as an escape, so a name that contains one can only be covered by signing its parent folder.
+// checkClaimPath rejects a path that is not canonical, because it would never match a request. The path is decoded,
+// so a percent sign is part of a name.
 func checkClaimPath(p string) error {
-	clean, err := proxy.CleanPath(p)
+	clean, err := proxy.CleanPath((&url.URL{Path: p}).EscapedPath())
 	switch {
 	case err != nil:
-		return fmt.Errorf("path %q: %w", p, err)
+		return fmt.Errorf("path %.100q: %w", p, err)
 	case clean != p:
 		return fmt.Errorf("path %q: write it as %q", p, clean)
 	}

@@ -63,8 +63,8 @@ func TestRedirectTokenOpensOneStream(t *testing.T) {
 			v.Authorization, v.CanRedirect = login, true
 			proxytest.Must(t, p.Check(t.Context(), &v, signedAt))
 			token := v.Grant.(*Grant).RedirectToken(&v)
-			if (token == "") != (closed == nil) || !v.HasStreamToken {
-				t.Fatalf("%s: token %q, HasStreamToken %v", v.Path, token, v.HasStreamToken)
+			if (token == "") != (closed == nil) {
+				t.Fatalf("%s: token %q", v.Path, token)
 			}
 			if token == "" {
 				continue

@@ -151,11 +151,14 @@ func cutBlank(s string) (before, after string) {
 	return s[:i], s[i:]
 }
 
-// options parses user options such as "class=gold max=2 path=/live publish=/live/a" into g. A space in a path is
-// written as %20.
+// options parses user options such as "class=gold max=2 path=/live publish=/live/a" into g, up to a comment. A
+// space in a path is written as %20.
 func (up userParser) options(g *Grant, s string) error {
 	var paths, published PathPrefixes
 	for n, option := range strings.Fields(s) {
+		if option[0] == '#' {
+			break
+		}
 		name, value, _ := strings.Cut(option, "=")
 		var err error
 		switch name {

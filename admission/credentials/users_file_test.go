@@ -24,6 +24,9 @@ func TestUsersGrants(t *testing.T) {
 	f(" \t ", Grant{})
 	f(" class=gold\tmax=2", Grant{class: "gold", Max: 2})
 	f("  path=/live  path=/vod/", Grant{scope: PathPrefixes{"/live", "/vod"}})
+	f(" # max=2", Grant{})
+	f(" max=010 #until May", Grant{Max: 10})
+	f(" path=/a#b", Grant{scope: PathPrefixes{"/a#b"}})
 	f(" path=/", Grant{scope: PathPrefixes{"/"}})
 	f(" path=//a/./b%20c", Grant{scope: PathPrefixes{"/a/b c"}})
 }

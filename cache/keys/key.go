@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"weir/proxy"
+	"weir/proxy/policy/renumber"
 	"weir/proxy/traffic/httprule"
 )
 
@@ -65,15 +66,18 @@ func (r *Config) From(host, name, query string) Key {
 }
 
 // splitQuery returns the part of a query that is sent upstream, and the part of that which is in the ID. The LL-HLS
-// directives are never unkeyed, because they select the version of a playlist.
+// directives are never unkeyed, because they select the version of a playlist. The tag of a renumbered playlist's
+// segments selects their packager, and always stays.
 func (r *Config) splitQuery(query string, unkeyed proxy.QueryFilter) (sent, keyed string) {
-	if unkeyed == nil {
+	if unkeyed == nil && !strings.Contains(query, renumber.TagParameter) {
 		query = r.Ignore.Strip(query)
 		return query, query
 	}
 	toSend, toKey := make([]string, 0, 8), make([]string, 0, 8)
 	for p := range strings.SplitSeq(query, "&") {
 		switch {
+		case strings.HasPrefix(p, renumber.TagParameter):
+			toSend, toKey = append(toSend, p), append(toKey, p)
 		case unkeyed.Has(p) && !strings.HasPrefix(p, "_HLS_"):
 			toSend = append(toSend, p)
 		case !r.Ignore.Has(p):

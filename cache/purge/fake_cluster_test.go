@@ -76,6 +76,10 @@ func (n *fakeNode) Told(topic string) iter.Seq2[string, []byte] {
 	}
 }
 
+func (n *fakeNode) Retain(topic string, b []byte) { n.Tell("="+topic, b, 24*time.Hour) }
+
+func (n *fakeNode) Retained(topic string) iter.Seq2[string, []byte] { return n.Told("=" + topic) }
+
 // gossip exchanges messages between the online nodes.
 func (c *fakeCluster) gossip() {
 	for from := range maps.Values(c.nodes) {

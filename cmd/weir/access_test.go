@@ -72,7 +72,7 @@ func TestExplainNamesUncheckedCredentials(t *testing.T) {
 func TestAccessWarnings(t *testing.T) {
 	t.Parallel()
 	key := "k " + strings.Repeat("0123456789abcdef", 4)
-	dir := writeFiles(t, t.TempDir(), map[string]string{"keys": key, ".keys": key})
+	dir := writeFiles(t, t.TempDir(), map[string]string{"keys": key})
 	const rule = "rule: {/a: {credential: [token]}}\n"
 	f := func(text, want string) {
 		t.Helper()
@@ -84,16 +84,6 @@ func TestAccessWarnings(t *testing.T) {
 			t.Errorf("%s: %s, %v; want %q", text, out, err, want)
 		}
 	}
-	f(rule+"source: {/a/cam: 'rtsp://localhost'}", "does not guard /a/cam,")
-	f(rule+"source: {/ab: 'rtsp://localhost'}", "")
-	f("rule: ['/#credential=t', '/a#credential=off']\nsource: {/a: 'rtsp://localhost'}", "")
-	f(rule+"origin: file://DIR", "does not guard /a,")
-	f(rule+"origin: file://DIR#path=/a/b", "does not guard /a/b,")
-	f(rule+"origin: ['file://DIR', 'http://localhost#path=/a']", "")
-	f(rule+"vod: {/a/*: 'DIR/*.mp4'}", "does not guard /a,")
 	f(rule+"admission.keys: DIR/keys", "never gets the credential token")
 	f(rule+"admission.keys: DIR/keys\nadmission.tokens: edge", "")
-	f("origin: file://DIR\nadmission.keys: DIR/keys", "serves it to viewers")
-	f("origin: file://DIR\nadmission.keys: DIR/.keys", "")
-	f("admission.keys: DIR/keys\norigin: file://"+t.TempDir(), "")
 }

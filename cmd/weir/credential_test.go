@@ -58,6 +58,7 @@ func TestProgramsShareMediaAmongAcceptedViewers(t *testing.T) {
 	explain := a.admin + "/api/v1/explain?url="
 	wantBody(t, explain+"/paid/1.mp4", "origin_checks", "needs a verdict of its own")
 	wantBody(t, a.http+"/other/1.ts?token=good")
+	wantBody(t, a.http+"/other/1.ts?token=good2") // the first fill was its viewer's own, and has shown nothing
 	wantBody(t, explain+url.QueryEscape("/other/1.ts?token=good"), "/other/1.ts?token=***", "the origin needs")
 	wantBody(t, explain+url.QueryEscape("/other/2.ts?api_key=good"), "/other/2.ts?api_key=***")
 }

@@ -21,6 +21,8 @@ import (
 	"weir/proxy/protocol/rtspclient"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter"
 )
 
@@ -60,7 +62,7 @@ func TestFailoverLosesNoMoreThanDocumented(t *testing.T) {
 			}
 		})
 	}
-	pulled := withOrigins(splitter.Flags, "-splitter.udp=")
+	pulled := withOrigins(splitterFlags, "-splitter.udp=")
 	relayed := withOrigins(passthrough.Flags, "-passthrough.udp=")
 	f("origin killed", pulled, (*replica).kill, 1100*time.Millisecond)
 	f("origin frozen", pulled, (*replica).freeze, 2200*time.Millisecond)
@@ -100,16 +102,26 @@ func longestStep(t *testing.T, track []edgetest.Packet, clockRate time.Duration)
 
 func frameNumber(p edgetest.Packet) int { return int(binary.BigEndian.Uint16(p.Head[2:])) }
 
+// A registrar declares the flags of a built-in mode.
+type registrar func(*flag.FlagSet) builtin.Builder
+
+// splitterFlags is the registrar of a splitter without a VOD library.
+func splitterFlags(fs *flag.FlagSet) builtin.Builder {
+	build := splitter.Flags(fs)
+	return func(env builtin.Env) (proxy.Mode, error) { return build(env, nil) }
+}
+
 // withOrigins returns a function that starts a mode with the replicas as its origins.
-func withOrigins(register proxy.ModeRegistrar, udpFlag string) func(*testing.T, replicaPair) proxy.Mode {
+func withOrigins(register registrar, udpFlag string) func(*testing.T, replicaPair) proxy.Mode {
 	return func(t *testing.T, replicas replicaPair) proxy.Mode {
-		return startInMemory(t, register, &replicaOrigins{replicas: replicas}, udpFlag)
+		origins := &replicaOrigins{replicas: replicas}
+		return startInMemory(t, register, origins, origins, udpFlag)
 	}
 }
 
 // withEncoders starts a splitter with the replicas as its primary and its backup encoder.
 func withEncoders(t *testing.T, replicas replicaPair) proxy.Mode {
-	mode := startInMemory(t, splitter.Flags, &proxytest.Upstream{}, "-splitter.udp=", "-publish=/cam")
+	mode := startInMemory(t, splitterFlags, &proxytest.Upstream{}, proxy.NoOrigins{}, "-splitter.udp=", "-publish=/cam")
 	announce := &wire.Request{Method: "ANNOUNCE", URL: "rtsp://edge/cam", Body: []byte(proxytest.SDPVideoAudio)}
 	announce.Header.Add("CSeq", "1")
 	for i, query := range []string{"", "backup=1"} {
@@ -128,13 +140,15 @@ func withEncoders(t *testing.T, replicas replicaPair) proxy.Mode {
 }
 
 // startInMemory runs a mode without a front. Other flags have their defaults.
-func startInMemory(t *testing.T, register proxy.ModeRegistrar, up proxy.Upstream, flags ...string) proxy.Mode {
+func startInMemory(
+	t *testing.T, register registrar, up proxy.Upstream, origins proxy.Origins, flags ...string,
+) proxy.Mode {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	build := register(fs)
 	proxytest.Must(t, fs.Parse(flags))
 	env := proxytest.Env(t)
 	env.Upstream = up
-	mode, err := build(env)
+	mode, err := build(builtin.Env{Env: env, Origins: origins, Uplink: uplink.New()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, mode.Run)
 	return mode

@@ -79,7 +79,7 @@ func TestFolderKeepsNoEdgeReady(t *testing.T) {
 	dir := writeFiles(t, t.TempDir(), map[string]string{"w/index.html": "<video>"})
 	for _, prefix := range []string{"/w", "/"} {
 		upper := startProgram(t, "-origin file://%s", writeFiles(t, t.TempDir(), map[string]string{"a.txt": "far"}))
-		p := startProgram(t, "-mode passthrough -origin file://%s#path=%s -origin %s -origin.check 100ms",
+		p := startProgram(t, "-mode passthrough -origin file://%s#path=%s -origin %s -origin.health-interval 100ms",
 			dir, prefix, upper.http)
 		wantBody(t, p.http+"/a.txt", "far")
 		wantBody(t, p.http+"/w/", "<video>")

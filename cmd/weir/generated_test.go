@@ -3,7 +3,6 @@
 package main
 
 import (
-	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -16,7 +15,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"go.uber.org/zap"
 
-	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/command/agent"
 	"weir/cmd/weir/internal/command/cmdline"
 	"weir/cmd/weir/internal/command/edge"
@@ -85,16 +83,9 @@ func flagsPage() string {
 
 func flagTable(b *strings.Builder, title string, all []*flag.Flag) {
 	fmt.Fprintf(b, "\n## %s\n\n| Flag | Default | Meaning |\n|---|---|---|\n", title)
-	slices.SortFunc(all, func(a, b *flag.Flag) int {
-		return strings.Compare(cmp.Or(cli.Alias(a.Name), a.Name), cmp.Or(cli.Alias(b.Name), b.Name))
-	})
 	for _, f := range all {
-		name := "`-" + f.Name + "`"
-		if alias := cli.Alias(f.Name); alias != "" {
-			name = "`-" + alias + "` (also " + name + ")"
-		}
-		fmt.Fprintf(b, "| %s | %s | %s |\n", name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")),
-			markdownCell(cli.PreferAliases(f.Usage)))
+		fmt.Fprintf(b, "| `-%s` | %s | %s |\n", f.Name, markdownCode(strings.ReplaceAll(f.DefValue, ",", ", ")),
+			markdownCell(f.Usage))
 	}
 }
 
@@ -112,7 +103,7 @@ func metricsPage(t *testing.T) string {
 	n := harness.StartNode(t, "-origin", "rtsp://127.0.0.1:1", "-origin", "http://127.0.0.1:1", "-cluster.listen",
 		"127.0.0.1:0", "-cache.dir", t.TempDir(), "-cache.disk", "64MiB", "-timeshift.dir", t.TempDir(),
 		"-rtsps", "127.0.0.1:0", "-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key",
-		filepath.Join(dir, "key.pem"), "-front.proxy-protocol", "10.0.0.5", "-webrtc", "127.0.0.1:0",
+		filepath.Join(dir, "key.pem"), "-proxy-protocol", "10.0.0.5", "-webrtc", "127.0.0.1:0",
 		"-http", "127.0.0.1:0")
 	c := agent.NewConfig()
 	proxytest.Must(t, c.Parse([]string{"-rtsp", "127.0.0.1:1"}))
@@ -132,7 +123,7 @@ func metricsPage(t *testing.T) string {
 		}
 		if strings.HasPrefix(m[1], "weir_") {
 			rows = append(rows, fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[4], ",", ", "),
-				markdownCell(cli.PreferAliases(strings.ReplaceAll(m[2], `\"`, `"`)))))
+				markdownCell(strings.ReplaceAll(m[2], `\"`, `"`))))
 		}
 	}
 	slices.Sort(rows)
@@ -158,8 +149,7 @@ func codesPage() string {
 		refusal := &proxy.Refusal{Reason: r}
 		rtsp, phrase := refusal.RTSP()
 		http, _ := refusal.HTTP()
-		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase,
-			markdownCell(cli.PreferAliases(r.Description())))
+		fmt.Fprintf(&b, "| `%s` | %d | %d | %s | %s |\n", r, rtsp, http, phrase, markdownCell(r.Description()))
 	}
 	return b.String()
 }

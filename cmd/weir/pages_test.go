@@ -10,7 +10,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/command/agent"
 	"weir/cmd/weir/internal/command/cmdline"
 	"weir/cmd/weir/internal/command/edge"
@@ -143,17 +142,21 @@ func TestGuidesAreShort(t *testing.T) {
 
 func TestPagesNameOnlyExistingFlags(t *testing.T) {
 	t.Parallel()
-	prefixes := []string{"vod"}
+	var prefixes []string
 	for _, g := range cmdline.FlagGroups {
 		prefixes = append(prefixes, g.Prefixes...)
 	}
 	form := regexp.MustCompile("[`( ]-((?:" + strings.Join(prefixes, "|") + `)\.[a-z][a-z0-9-]*)`)
+	removedColumn := regexp.MustCompile("(?m)^\\| `-\\S+` ")
 	edgeFlags, agentFlags := edge.NewConfig("weir").Flags, agent.NewConfig().Flags
 	for _, file := range markdownFiles(t) {
 		page, err := os.ReadFile(file)
 		proxytest.Must(t, err)
+		if filepath.Base(file) == "CHANGELOG.md" {
+			page = removedColumn.ReplaceAll(page, nil)
+		}
 		for _, m := range form.FindAllSubmatch(page, -1) {
-			if cli.Lookup(edgeFlags, string(m[1])) == nil && cli.Lookup(agentFlags, string(m[1])) == nil {
+			if edgeFlags.Lookup(string(m[1])) == nil && agentFlags.Lookup(string(m[1])) == nil {
 				t.Errorf("%s: unknown flag -%s", file, m[1])
 			}
 		}

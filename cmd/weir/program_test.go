@@ -150,8 +150,9 @@ func TestProgramCaches(t *testing.T) {
 	for range 3 {
 		wantBody(t, p.http+"/segment1.ts", "this is /segment1.ts")
 	}
-	if n := strings.Count(origin.String(), "GET /segment1.ts"); n != 1 {
-		t.Errorf("%d requests at the origin, want 1", n)
+	log := origin.String()
+	if fills := strings.Count(log, "GET /segment1.ts") - strings.Count(log, "bytes=0-0"); fills != 1 {
+		t.Errorf("%d fills, want 1:\n%s", fills, log)
 	}
 }
 

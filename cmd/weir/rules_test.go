@@ -112,7 +112,7 @@ func TestHTTPSOnly(t *testing.T) {
 	dir, addr := t.TempDir(), proxytest.ClosedAddr(t)
 	proxytest.Must(t, harness.WriteKeyPair(dir, "edge", "127.0.0.1"))
 	flags := fmt.Sprintf("-origin %s -rule /#https-only -rule /up#status=ready -rule /old#redirect=/new "+
-		"-admission.users %s -trusted-proxies 127.0.0.0/8 -front.proxy-protocol 127.0.0.0/8 ",
+		"-admission.users %s -trusted-proxies 127.0.0.0/8 -proxy-protocol 127.0.0.0/8 ",
 		startSegmentOrigin(t), proxytest.File(t, "users", []byte("ann:Weir:"+strings.Repeat("0", 32))))
 	p := startProgram(t, flags+"-https %s -tls.cert %s/cert.pem -tls.key %[2]s/key.pem", addr, dir)
 	_, port, _ := net.SplitHostPort(addr)

@@ -10,7 +10,8 @@ import (
 func TestQuickTestsNeedOnlyGo(t *testing.T) {
 	t.Parallel()
 	needTag := strings.Fields(`proxytest.Need proxytest.Missing proxytest.Retry cliptest.Encode cliptest.MPEG2Video
-		harness.Need harness.NewLAN harness.RunFFmpeg harness.Binary harness.ForEachRelease testing.Short ("git"`)
+		harness.Need harness.NewLAN harness.RunFFmpeg harness.Binary harness.ForEachRelease
+		harness.WithLastRelease testing.Short ("git"`)
 	needTag = append(needTag, `"go", "build"`)
 	for _, file := range repoFiles(t, `_test\.go$`) {
 		text := readText(t, file)

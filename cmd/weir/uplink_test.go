@@ -24,7 +24,7 @@ func TestProgramRefusesAStreamThatDoesNotFit(t *testing.T) {
 			p := startProgram(t, "-config %s -mode %s -origin %s", config, mode, origin.URL())
 			running := edgetest.Watch(t, p.rtsp+harness.LivePath, "tcp")
 			proxytest.Must(t, os.WriteFile(config, []byte("origin.bandwidth: 64kbit/s"), 0o600))
-			res, err := http.Post(p.admin+"/config/reload", "", nil)
+			res, err := http.Post(p.admin+"/api/v1/config/reload", "", nil)
 			proxytest.Must(t, err)
 			res.Body.Close()
 			wantBody(t, p.admin+"/api/v1/node", `"origin_limit_bits_per_second":64000`)

@@ -74,7 +74,7 @@ timeshift:
 # Changes through the admin API are saved on either of those volumes, or else in an emptyDir, which lasts as long as its
 # pod. This replaces the emptyDir with a volume, and makes the workload a StatefulSet.
 stateVolume:
-  enabled: false
+  enabled: null # with signed links it must be true or false, since a revoked link works again if all pods are lost
   sizeGiB: 1
   storageClassName: null
 

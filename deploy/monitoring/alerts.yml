@@ -71,7 +71,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Edge {{ $labels.instance }} is at capacity and rejects viewers"
-          description: "Add an edge, or raise -admission.viewers or -admission.bandwidth if the machine has spare capacity."
+          description: "Add an edge, or raise -admission.max-viewers or -admission.bandwidth if the machine has spare capacity."
       - alert: ViewersFail
         expr: sum by (instance, reason) (rate(weir_viewer_results_total{result="failed"}[2m])) / on (instance) group_left sum by (instance) (rate(weir_viewer_results_total{result!="rejected"}[2m])) > 0.02
         for: 1m

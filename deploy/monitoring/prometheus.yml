@@ -6,6 +6,6 @@ rule_files: [alerts.yml]
 scrape_configs:
   - job_name: weir
     authorization:
-      credentials: "change me" # WEIR_ADMIN_TOKEN of the edges
+      credentials_file: admin-token # WEIR_ADMIN_TOKEN of the edges
     static_configs:
       - targets: ["edge1:9090", "edge2:9090"]

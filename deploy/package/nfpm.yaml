@@ -42,6 +42,9 @@ contents:
   - src: deploy/package/weir-agent.service
     dst: /usr/lib/systemd/system/weir-agent.service
     file_info: {mode: 0644}
+  - src: deploy/package/check-config
+    dst: /usr/lib/weir/check-config
+    file_info: {mode: 0755}
   - src: deploy/package/30-weir.conf
     dst: /usr/lib/sysctl.d/30-weir.conf
     file_info: {mode: 0644}
@@ -73,6 +76,9 @@ contents:
   - src: docs
     dst: /usr/share/doc/weir/docs
     type: tree
+  - src: CHANGELOG.md
+    dst: /usr/share/doc/weir/CHANGELOG.md
+    file_info: {mode: 0644}
   - src: NOTICE
     dst: /usr/share/doc/weir/NOTICE
     file_info: {mode: 0644}

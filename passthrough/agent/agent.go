@@ -49,9 +49,8 @@ type Agent struct {
 }
 
 var (
-	_ proxy.Part          = (*Agent)(nil)
-	_ proxy.Drainer       = (*Agent)(nil)
-	_ proxy.AdminProvider = (*Agent)(nil)
+	_ proxy.Part    = (*Agent)(nil)
+	_ proxy.Drainer = (*Agent)(nil)
 )
 
 // New validates the options and binds the listener for agent checks. It starts no goroutines.
@@ -146,8 +145,8 @@ func (a *Agent) setDraining(on bool) {
 	proxy.Notify(a.changed)
 }
 
-// Admin implements [proxy.AdminProvider]. It serves POST /drain and POST /ready.
-func (a *Agent) Admin() http.Handler {
+// Routes serves POST /drain and POST /ready of the admin API.
+func (a *Agent) Routes() http.Handler {
 	mux := http.NewServeMux()
 	set := func(on bool) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {

@@ -98,7 +98,7 @@ func TestAgentDrains(t *testing.T) {
 	post := func(path, want string) {
 		t.Helper()
 		w := httptest.NewRecorder()
-		a.Admin().ServeHTTP(w, httptest.NewRequest("POST", path, nil))
+		a.Routes().ServeHTTP(w, httptest.NewRequest("POST", path, nil))
 		if w.Code != 200 || w.Body.String() != want {
 			t.Errorf("POST %s: %d %q", path, w.Code, w.Body)
 		}
@@ -117,7 +117,7 @@ func TestAgentDrains(t *testing.T) {
 		t.Errorf("it counts for %v, ready %v", ttl, a.Ready())
 	}
 	w := httptest.NewRecorder()
-	if a.Admin().ServeHTTP(w, httptest.NewRequest("GET", "/drain", nil)); w.Code != 405 {
+	if a.Routes().ServeHTTP(w, httptest.NewRequest("GET", "/drain", nil)); w.Code != 405 {
 		t.Errorf("GET /drain: %d", w.Code)
 	}
 }

@@ -39,6 +39,7 @@ const (
 type Health struct {
 	Known              bool // the origin has been probed or dialed
 	Down               bool
+	hasPassed          bool      // a probe
 	Good, failedProbes int       // consecutive successful and failed probes
 	Strikes            int       // consecutive failed sessions or requests
 	lastFailure        time.Time // time of the last failed session or request
@@ -118,7 +119,7 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 		}
 		return
 	}
-	h.failedProbes = 0
+	h.failedProbes, h.hasPassed = 0, true
 	h.Good++
 	if h.Down && h.Good >= rise {
 		h.markUp(now)
@@ -127,6 +128,9 @@ func (h *Health) Probed(ok, dialed bool, now time.Time, rise, fall int) {
 
 // IsFailingProbes reports whether the last probe failed, which may not have been enough to mark the origin down.
 func (h *Health) IsFailingProbes() bool { return h.failedProbes > 0 }
+
+// HasOnlyFailed reports whether the origin has failed a probe, and passed none.
+func (h *Health) HasOnlyFailed() bool { return h.failedProbes > 0 && !h.hasPassed }
 
 // NextInterval returns the delay until the next probe: interval, or a fifth of it while probes fail. It adds 10% jitter
 // so that the probes of different edges and origins do not synchronize.

@@ -1,8 +1,6 @@
 package origin
 
 import (
-	"encoding/json"
-	"io"
 	"maps"
 	"net/http"
 	"slices"
@@ -11,63 +9,22 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/proxy"
+	"weir/proxy/format/problem"
 )
 
-var _ proxy.AdminProvider = (*Balancer)(nil)
-
-// Admin implements [proxy.AdminProvider]. The handler is mounted behind proxy/server/admin, which checks the token and rejects
-// cross-site requests. It serves:
-//
-//	GET /list           lists the origins, as in Status
-//	PUT /drain/NAME     stops new sessions and hands over live ones; returns {"origins": N}
-//	DELETE /drain/NAME  puts the origin back in rotation, with slow start
-//
-// NAME is a name from the list. A hostname selects all of its addresses, also later ones. A drain applies only to this
-// node and lasts until it restarts.
-func (b *Balancer) Admin() http.Handler {
-	mux := http.NewServeMux()
-	mux.HandleFunc("GET /{$}", adminHelp)
-	mux.HandleFunc("GET /list", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, b.Status()) })
-	mux.HandleFunc("PUT /drain/{name...}", b.serveDrain)
-	mux.HandleFunc("DELETE /drain/{name...}", b.serveDrain)
-	return mux
-}
-
-func adminHelp(w http.ResponseWriter, _ *http.Request) {
-	w.Header().Set("Content-Type", "text/plain; charset=utf-8")
-	io.WriteString(w, "GET list           list the origins\n"+ //nolint:errcheck // the client has disconnected
-		"PUT drain/NAME     take an origin out of rotation\n"+
-		"DELETE drain/NAME  put it back in rotation\n")
-}
-
-func (b *Balancer) serveDrain(w http.ResponseWriter, r *http.Request) {
-	name, on := r.PathValue("name"), r.Method == http.MethodPut
+// SetDrain stops new sessions at an origin and hands over its live ones, or puts it back in rotation with slow start. A
+// hostname selects all of its addresses, also later ones. The drain applies only to this node and lasts until it
+// restarts. Errors are *problem.Details.
+func (b *Balancer) SetDrain(name string, on bool) error {
 	if drain, _ := b.FindSharedDrain(name); drain != "" && !on {
-		http.Error(w, "the origin is drained at every edge; use weir origins -resume "+drain+" -everywhere",
-			http.StatusConflict)
-		return
+		return problem.New(http.StatusConflict,
+			"the origin is drained at every edge; use weir origins -resume %s -everywhere", drain)
 	}
-	n := b.table.drain(name, on, time.Now())
-	if n == 0 {
-		http.Error(w, "no origin has this name; weir origins lists them", http.StatusNotFound)
-		return
+	if b.table.drain(name, on, time.Now()) == 0 {
+		return problem.New(http.StatusNotFound, "no origin has this name; weir origins lists them")
 	}
 	b.log.Info("origin drain changed through the admin API", zap.String("origin", name), zap.Bool("draining", on))
-	writeJSON(w, struct {
-		Origins int    `json:"origins"`
-		Note    string `json:"note,omitempty"`
-	}{n, b.table.localDrainNote()})
-}
-
-// localDrainNote returns the warning for a local drain in a cluster, or "".
-func (t *originTable) localDrainNote() string {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.discoveryDeadline.IsZero() { // only an edge in a cluster expects discovery
-		return ""
-	}
-	return "at this edge only; use -everywhere for the whole cluster"
+	return nil
 }
 
 // drain starts or ends the drain of all origins with the given name, and returns their number.
@@ -166,9 +123,4 @@ func (t *originTable) applyPendingDrains(resolved []*origin) {
 			delete(t.pendingDrains, o.name)
 		}
 	}
-}
-
-func writeJSON(w http.ResponseWriter, v any) {
-	w.Header().Set("Content-Type", "application/json")
-	json.NewEncoder(w).Encode(v) //nolint:errcheck // the client has disconnected
 }

@@ -1,12 +1,13 @@
 package origin
 
 import (
-	"net/http/httptest"
+	"errors"
 	"slices"
 	"testing"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/problem"
 	"weir/proxy/proxytest"
 )
 
@@ -16,14 +17,6 @@ func TestOperatorDrains(t *testing.T) {
 	z, _ := proxytest.Listen(t, "127.0.0.1")
 	b := balancer(t, roundRobinFlag, "-origin.slow-start=0", "-origin.handover=10s", "-origin", "rtsp://"+a,
 		"-origin", "rtsp://"+z)
-	ask := func(method, name string, code int) {
-		t.Helper()
-		w := httptest.NewRecorder()
-		b.Admin().ServeHTTP(w, httptest.NewRequest(method, "/drain/"+name, nil))
-		if w.Code != code {
-			t.Errorf("%s %s = %d %q, want %d", method, name, w.Code, w.Body, code)
-		}
-	}
 	visits := func() (n int) {
 		for range 6 {
 			if dial(t, b, proxy.DialRequest{Path: "/cam"}).Origin == a {
@@ -33,8 +26,10 @@ func TestOperatorDrains(t *testing.T) {
 		return n
 	}
 	before := dial(t, b, proxy.DialRequest{Path: "/cam"})
-	ask("PUT", "nobody:554", 404)
-	ask("PUT", a, 200)
+	if p, ok := errors.AsType[*problem.Details](b.SetDrain("nobody:554", true)); !ok || p.Status != 404 {
+		t.Errorf("the drain of an unknown origin: %v, want 404", p)
+	}
+	proxytest.Must(t, b.SetDrain(a, true))
 	if n := visits(); n != 0 {
 		t.Errorf("%d of 6 went to the origin that drains", n)
 	}
@@ -48,7 +43,7 @@ func TestOperatorDrains(t *testing.T) {
 	default:
 		t.Errorf("a feed of %s was not signaled to leave", before.Origin)
 	}
-	ask("DELETE", a, 200)
+	proxytest.Must(t, b.SetDrain(a, false))
 	if n := visits(); n == 0 {
 		t.Error("no session went to the undrained origin")
 	}
@@ -57,7 +52,7 @@ func TestOperatorDrains(t *testing.T) {
 func TestDrainsAreRestored(t *testing.T) {
 	dns := &fakeResolver{}
 	dns.set("pair", "127.0.0.1", "127.0.0.2")
-	b := balancer(t, "-origin.check=0", "-origin=rtsp://127.0.0.3:1", "-origin=rtsp://pair:1")
+	b := balancer(t, "-origin.health-interval=0", "-origin=rtsp://127.0.0.3:1", "-origin=rtsp://pair:1")
 	b.monitor.lookup = dns.lookup
 	drains := []string{"127.0.0.3:1", "pair:1@127.0.0.2"}
 	b.RestoreDrains(drains)

@@ -81,9 +81,16 @@ func (r *reportedOriginState) label() string {
 // fillStatus copies the agent's data into s.
 func (r *reportedOriginState) fillStatus(s *OriginStatus, now time.Time) {
 	s.Agent, s.Word = r.node, r.label()
+	if r.isDrainedByAPI() {
+		s.DrainedBy = append(s.DrainedBy, "operator")
+	}
 	if r.node == "" {
 		return
 	}
+	if r.draining {
+		s.DrainedBy = append(s.DrainedBy, "agent")
+	}
+	s.IsAgentLost = r.unreachable
 	load := r.report.Load
 	s.Load = &load
 	if r.hasCount {

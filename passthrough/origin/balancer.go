@@ -43,7 +43,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/pathrule"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 	"weir/proxy/policy/login"
 	"weir/proxy/policy/renumber"
 	"weir/proxy/policy/search"
@@ -59,7 +58,7 @@ const (
 //
 // It is the front of the types in this package, none of which refers back to it.
 type Balancer struct {
-	// Dial opens the connections to origins. Tests replace it to inject faults.
+	// Dial, unless it is nil, opens the connections to origins. Tests set it to inject faults.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	opts      *Options
@@ -84,8 +83,6 @@ type Balancer struct {
 var (
 	_ proxy.Upstream        = (*Balancer)(nil)
 	_ proxy.Origins         = (*Balancer)(nil)
-	_ uplink.Owner          = (*Balancer)(nil)
-	_ renumber.Follower     = (*Balancer)(nil)
 	_ proxy.Part            = (*Balancer)(nil)
 	_ proxy.LivenessChecker = (*Balancer)(nil)
 )
@@ -94,13 +91,12 @@ var (
 func NewBalancer(o Options, reg prometheus.Registerer, log *zap.Logger) *Balancer {
 	origins, err1 := catalog.ParseOrigins(o.Origins)
 	sources, err2 := catalog.ParseSources(o.Sources)
-	groups, err3 := catalog.ParseGroups(o.Groups)
+	groups, err3 := catalog.ParseGroups(o.UDPXY)
 	if err := errors.Join(err1, err2, err3, o.validateScalars()); err != nil {
 		panic(fmt.Sprintf("BUG: origin.NewBalancer with options that were not validated: %v", err))
 	}
 	o.Optional = o.Optional || !groups.IsEmpty()
 	b := &Balancer{
-		Dial: (&net.Dialer{KeepAlive: keepAlive, ControlContext: checkListedDial}).DialContext,
 		opts: &o, log: log.Named("passthrough"), groupHint: rate.Sometimes{Interval: time.Minute},
 		changed: make(chan struct{}, 1), catalog: catalog.New(groups), uplink: uplink.New(),
 	}
@@ -129,7 +125,7 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.recorder = &healthRecorder{opts: opts, table: table, metrics: metrics, states: b.states, log: log}
 	b.dialer = &dialer{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, log: log, uplink: b.uplink,
-		dial: func(ctx context.Context, network, addr string) (net.Conn, error) { return b.Dial(ctx, network, addr) },
+		dial: b.dialSocket,
 	}
 	b.monitor = &monitor{
 		opts: opts, table: table, recorder: b.recorder, dialer: b.dialer, logins: logins, log: log, lookup: lookup,
@@ -137,11 +133,11 @@ func (b *Balancer) wire(reg prometheus.Registerer) {
 	b.reach = &reachJudge{monitor: b.monitor, own: map[string]ownAnnouncement{}}
 	streams := consistency.NewTracker(consistency.Config{
 		ByHost: b.KeepsHost(), IsDown: table.isGone, HasEncoders: table.hasRTMP, Metrics: reg, Log: log,
-		Streams: b.uplink.Streams,
+		Streams: b.uplink.Streams, HomeOf: table.homeOf, IsClustered: opts.IsClustered,
 	})
 	b.router = &httpRouter{
 		opts: opts, table: table, recorder: b.recorder, logins: logins, downloads: downloads, metrics: metrics,
-		streams: streams, log: log,
+		streams: streams, log: log, gzipped: newGzipCache(),
 		credentials: newCredentialPolicy(), manifestMemory: semaphore.NewWeighted(longManifestMemory), uplink: b.uplink,
 	}
 	b.discovery = &discovery{
@@ -180,7 +176,7 @@ func (b *Balancer) Run(ctx context.Context) error {
 		b.log.Warn("no origin is configured or discovered yet; set -origin or -source",
 			zap.Int("viewers_are_answered", code))
 	}
-	b.table.setProbing(b.opts.Check > 0)
+	b.table.setProbing(b.opts.HealthInterval > 0)
 	tick := time.NewTicker(time.Second)
 	defer tick.Stop()
 	watched := goroutineSet[*catalog.Entry]{}
@@ -211,13 +207,13 @@ func (b *Balancer) Run(ctx context.Context) error {
 	return nil
 }
 
-// Uplink implements [uplink.Owner].
+// Uplink returns the scheduler of the link to the origins.
 func (b *Balancer) Uplink() *uplink.Scheduler { return b.uplink }
 
 // PlaylistOffsets returns the offsets of the playlists that have moved between origins.
 func (b *Balancer) PlaylistOffsets() *renumber.Table { return b.router.streams.Offsets }
 
-// FollowPlaylist implements [renumber.Follower].
+// FollowPlaylist implements [proxy.Origins].
 func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []byte) {
 	r := b.cacheRequest(req)
 	if r == nil {
@@ -230,12 +226,10 @@ func (b *Balancer) FollowPlaylist(req *http.Request, res *http.Response, text []
 	r.Observe(res, text)
 }
 
-var _ optional.Placer = (*Balancer)(nil)
-
-// PlacementOf implements [optional.Placer].
+// PlacementOf implements [proxy.Placer].
 func (b *Balancer) PlacementOf(req *http.Request) string { return b.cacheRequest(req).ManifestOrigin() }
 
-// AdoptPlacement implements [optional.Placer]. It ignores an origin that this edge lacks, as DNS may differ by edge.
+// AdoptPlacement implements [proxy.Placer]. It ignores an origin that this edge lacks, as DNS may differ by edge.
 func (b *Balancer) AdoptPlacement(req *http.Request, origin string) bool {
 	if origin == "" {
 		return true

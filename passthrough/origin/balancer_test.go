@@ -155,9 +155,9 @@ func TestSourceBeatsOrigins(t *testing.T) {
 	cam, _ := proxytest.Listen(t, "127.0.0.1")
 	down := proxytest.ClosedAddr(t)
 	target := "rtsp://u:p%2Fq@" + cam + "/Streaming%2FChannels/101?transportmode=unicast"
-	b := balancer(t, "-origin", "rtsp://"+other, "-splitter.source", "/cam/door/="+target, "-splitter.source",
+	b := balancer(t, "-origin", "rtsp://"+other, "-source", "/cam/door/="+target, "-source",
 		"/gone=rtsp://"+down)
-	bare := balancer(t, "-splitter.source", "/cam=rtsp://"+cam)
+	bare := balancer(t, "-source", "/cam=rtsp://"+cam)
 	if got := dial(t, bare, proxy.DialRequest{Path: "/cam"}).URL.String(); got != "rtsp://"+cam {
 		t.Errorf("a source without a path got a request for %s", got)
 	}
@@ -222,7 +222,7 @@ func TestIPv6(t *testing.T) {
 }
 
 func TestNoOrigin(t *testing.T) {
-	b := balancer(t, "-origin", "http://127.0.0.1", "-splitter.source", "/cam=rtsp://127.0.0.1")
+	b := balancer(t, "-origin", "http://127.0.0.1", "-source", "/cam=rtsp://127.0.0.1")
 	_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: "/other"})
 	wantRefusal(t, err, proxy.NoOrigin, 0)
 }

@@ -19,7 +19,7 @@ func BenchmarkMiss(b *testing.B) {
 }
 
 func missAmong(b *testing.B, n int, path string) {
-	args := []string{"-origin.check=0"}
+	args := []string{"-origin.health-interval=0"}
 	for i := range n {
 		args = append(args, fmt.Sprintf("-origin=http://10.0.%d.%d", i/250, i%250+1))
 	}

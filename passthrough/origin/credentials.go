@@ -13,6 +13,7 @@ import (
 	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"weir/proxy"
+	"weir/proxy/traffic/httprule"
 )
 
 // maxWHEPSessions is how many WHEP sessions at origins a credentialPolicy remembers.
@@ -61,7 +62,7 @@ func (p credentialPolicy) allows(out *http.Request, o *origin) bool {
 		return true
 	case proxy.ViewerFrom(out.Context()).CanWrite:
 		return out.Header["Destination"] == nil // WebDAV's COPY and MOVE write to a path that has not been authorized
-	case overridesMethod(out):
+	case len(httprule.MethodOverrides(out)) > 0:
 		return false
 	}
 	switch out.Method {
@@ -97,16 +98,4 @@ func ignoreVaryAuthorization(h http.Header) {
 func isWHEPOffer(req *http.Request) bool {
 	isSDP := strings.HasPrefix(req.Header.Get("Content-Type"), "application/sdp")
 	return req.Method == http.MethodPost && isSDP && path.Base(req.URL.Path) == "whep"
-}
-
-// overridesMethod reports whether req has a header or parameter that web frameworks use in place of its method. Some
-// servers treat underscores in a header's name as hyphens.
-func overridesMethod(req *http.Request) bool {
-	for name := range req.Header {
-		switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
-		case "x-http-method-override", "x-http-method", "x-method-override":
-			return true
-		}
-	}
-	return req.URL.Query().Has("_method")
 }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/netip"
 	"slices"
 	"time"
 
@@ -128,7 +129,7 @@ type dialer struct {
 	logins   *login.Backoff
 	uplink   *uplink.Scheduler
 	log      *zap.Logger
-	dial     func(ctx context.Context, network, addr string) (net.Conn, error)
+	dial     func(ctx context.Context, addr string, listServer netip.Addr) (net.Conn, error)
 
 	askAgent     capacity.SendFunc // nil without a cluster
 	agentWarning rate.Sometimes
@@ -256,7 +257,6 @@ type originConn struct {
 	table        *originTable
 	path         string
 	isClosed     bool // guarded by originTable.mu
-	meter        *outcome.OriginMeter
 	release      func()
 	opened       time.Time
 	isPublisher  bool
@@ -280,7 +280,7 @@ func (c *originConn) Close() error {
 }
 
 func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, q *selectionCriteria) *proxy.Link {
-	c := &originConn{TCPConn: conn, o: o, meter: d.recorder.metrics.meterOf(o), release: release, opened: time.Now()}
+	c := &originConn{TCPConn: conn, o: o, release: release, opened: time.Now()}
 	c.table, c.path, c.isPublisher = d.table, q.path, q.isPublisher()
 	fail := func(err error) { d.recorder.recordSessionFailure(o, c, err) }
 	if conn != nil {
@@ -297,17 +297,29 @@ func (d *dialer) newLink(conn *net.TCPConn, release func(), o *origin, q *select
 		Origin: o.name,
 		Fail:   fail,
 
-		Transport:  o.Transport,
-		LastMedia:  &c.lastMedia,
-		ListServer: o.ListServer,
-		HasLimit:   o.Max > 0 || o.HasListLimit,
-		Logins:     d.logins,
+		CountAnswer: d.recorder.metrics.meterOf(o).Add,
+		Transport:   o.Transport,
+		LastMedia:   &c.lastMedia,
+		ListServer:  o.ListServer,
+		HasLimit:    o.Max > 0 || o.HasListLimit,
+		IsExclusive: o.isExclusive,
+		Logins:      d.logins,
 
 		MaxVariants:  o.Variants,
 		AllowsWrites: o.AllowsWrites,
 		PageURL:      o.PageURL,
 		SWFURL:       o.SWFURL,
 	}
+}
+
+// isExclusive implements proxy.Link.IsExclusive. A drain or an upgrade moves all sessions at once, so max must have
+// room for twice as many. A UDP source has no health check either, but no sessions.
+func (o *origin) isExclusive() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	isAtMax := o.Max > 0 && 2*o.sessions > o.Max
+	hasSessions := o.IsDialed() || o.URL.Scheme == "srt"
+	return isAtMax || o.IsListed() || (hasSessions && !o.IsProbed())
 }
 
 // A dialError is a failure to connect, which means that the origin has not received the request.
@@ -327,6 +339,8 @@ func isDialError(err error) bool {
 // connect dials an origin for a viewer and records the result. Its errors are of type *dialError and contain no
 // credentials.
 func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
+	o.dialing.Add(1)
+	defer o.dialing.Add(-1)
 	awaitProbes(ctx, d.table.atSameServer(o))
 	endDial, err := d.reservePlace(ctx, o)
 	if err != nil {
@@ -335,12 +349,11 @@ func (d *dialer) connect(ctx context.Context, o *origin) (net.Conn, error) {
 	defer endDial()
 	dctx, cancel := context.WithTimeout(ctx, d.opts.Timeout)
 	defer cancel()
-	if o.ListServer.IsValid() {
-		dctx = context.WithValue(dctx, listServerKey{}, o.ListServer)
-	}
 	c, err := d.open(dctx, o)
 	if err != nil {
 		err = &dialError{o.name, outcome.AtOrigin(o.name, err)}
+	} else if o.Proxy == nil {
+		o.sockets.add(c)
 	}
 	if !errors.Is(ctx.Err(), context.Canceled) { // a dial canceled by the viewer is not the origin's fault
 		d.recorder.recordDial(o, err, ctx.Err() == nil)
@@ -363,9 +376,9 @@ func (d *dialer) open(ctx context.Context, o *origin) (_ net.Conn, err error) {
 		}()
 	}
 	if o.Proxy == nil {
-		return d.dial(ctx, "tcp", o.addr)
+		return d.dial(ctx, o.addr, o.ListServer)
 	}
-	c, err := d.dial(ctx, "tcp", o.Proxy.Addr())
+	c, err := d.dial(ctx, o.Proxy.Addr(), o.ListServer)
 	if err != nil || !o.IsTLS() {
 		return c, err
 	}

@@ -285,7 +285,7 @@ func TestOpenedSinceTheReport(t *testing.T) {
 // When a discovered origin disappears, its probes stop but its sessions continue.
 func TestDiscoveredGoesAway(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, "-origin.check=10ms", "-origin.timeout=50ms", "-origin.fall=1000")
+	b := balancer(t, "-origin.health-interval=10ms", "-origin.timeout=50ms", "-origin.fall=1000")
 	// ignore the dial timeout
 	b.Dial = func(_ context.Context, network, addr string) (net.Conn, error) { return net.Dial(network, addr) }
 	ctx, cancel := context.WithCancel(t.Context())
@@ -342,7 +342,7 @@ func TestDiscoverWhileAsking(t *testing.T) {
 	a, _ := proxytest.Listen(t, "127.0.0.1")
 	isHTTP := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer isHTTP.Close()
-	b := balancer(t, "-origin.check=20ms")
+	b := balancer(t, "-origin.health-interval=20ms")
 	ctx, cancel := context.WithCancel(t.Context())
 	var all sync.WaitGroup
 	all.Go(func() { b.Run(ctx) }) //nolint:errcheck // always returns nil

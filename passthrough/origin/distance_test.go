@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
-	"weir/proxy/traffic/uplink"
 )
 
 // A distantOrigin is an HTTP origin on simulated time, whose dials take a round trip.
@@ -96,9 +96,9 @@ func TestReadyConnectionsAreRateLimited(t *testing.T) {
 func TestPrefetchLeavesRoomForViewers(t *testing.T) {
 	for options, isRefused := range map[string]bool{"#max=2": true, "#max=3": false} {
 		synctest.Test(t, func(t *testing.T) {
-			o, d := startDistant(t, options, 0, new(http.Server)), uplink.Background()
+			o, d := startDistant(t, options, 0, new(http.Server)), proxy.BackgroundDemand()
 			d.IsPrefetch = true
-			res, err := o.RoundTrip(newRequest(t, "GET", "/1.ts", nil).WithContext(uplink.WithDemand(t.Context(), d)))
+			res, err := o.Fetch(newRequest(t, "GET", "/1.ts", nil), proxy.FetchOptions{Demand: d})
 			if err == nil {
 				res.Body.Close()
 			}
@@ -107,6 +107,25 @@ func TestPrefetchLeavesRoomForViewers(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRepeatedRequestLeavesRoomForViewers(t *testing.T) {
+	f := func(options string, isRepeat, isRefused bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o, attempts := startDistant(t, options, 0, new(http.Server)), new(search.Attempts)
+			attempts.SetRepeat(isRepeat)
+			res, err := o.Fetch(newRequest(t, "GET", "/1.ts", nil), proxy.FetchOptions{Attempts: attempts})
+			if err == nil {
+				res.Body.Close()
+			}
+			if (proxytest.ReasonOf(err) == proxy.Full) != isRefused {
+				t.Errorf("%s, repeat %v: %v", options, isRepeat, err)
+			}
+		})
+	}
+	f("#max=2", true, true)
+	f("#max=2", false, false)
+	f("#max=3", true, false)
 }
 
 func TestTLSSessionsAreResumed(t *testing.T) {

@@ -11,23 +11,47 @@ import (
 	"weir/passthrough/internal/catalog"
 	"weir/passthrough/internal/folder"
 	"weir/passthrough/internal/httpclient"
+	"weir/proxy"
 	"weir/proxy/config/pathrule"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/search"
 )
 
-var _ search.LocalFiles = (*Balancer)(nil)
-
 // IsLocal reports whether only local folders serve an HTTP path. Its files are then not cached, and do not count toward
 // the uplink. IsLocal takes no lock.
 func (b *Balancer) IsLocal(path string) bool { return b.table.foldersAt(path).isLocal }
 
+// IsBucket reports whether the only servers of an HTTP path are private buckets, which see nothing of a viewer. It
+// takes no lock.
+func (b *Balancer) IsBucket(path string) bool { return b.table.foldersAt(path).isBucket }
+
+// FallbackOf returns the path of the page that replaces a 404 for an HTTP path, or "". It takes no lock.
+func (b *Balancer) FallbackOf(path string) string {
+	for _, o := range b.table.foldersAt(path).origins {
+		if o.Fallback != "" {
+			return o.FallbackPath(path)
+		}
+	}
+	return ""
+}
+
+// PoolOf returns the name of the origins that serve an HTTP path.
+func (b *Balancer) PoolOf(path string) string {
+	b.table.mu.Lock()
+	defer b.table.mu.Unlock()
+	if p := b.table.pool(httpProtocol, path); p != nil {
+		return p.id
+	}
+	return ""
+}
+
 // A folderSet holds the folders that have the prefix of an HTTP pool. They are no mirrors of its servers, and so take
 // no part in balancing or the search.
 type folderSet struct {
-	pool    *pool
-	origins []*origin // in the configured order
-	isLocal bool      // the pool has no servers
+	pool     *pool
+	origins  []*origin // in the configured order
+	isLocal  bool      // the pool has no servers
+	isBucket bool      // it has only buckets and folders
 }
 
 func (t *originTable) foldersAt(path string) (set folderSet) {
@@ -39,15 +63,16 @@ func (t *originTable) foldersAt(path string) (set folderSet) {
 
 // indexFolders updates t.folders. t.mu must be held.
 func (t *originTable) indexFolders() {
+	hasBuckets := slices.ContainsFunc(t.pools, (*pool).isBucket)
 	all := slices.DeleteFunc(t.allLocked(), func(o *origin) bool { return !o.IsFolder() })
-	if len(all) == 0 {
+	if len(all) == 0 && !hasBuckets {
 		t.folders.Store(nil)
 		return
 	}
 	sets := &pathrule.Table[folderSet]{}
 	for prefix, p := range t.poolsOf(httpProtocol).All() {
 		isOutside := func(o *origin) bool { return !slices.Contains(p.configs, o.Entry) }
-		sets.Set(prefix, folderSet{p, slices.DeleteFunc(slices.Clone(all), isOutside), p.isLocal()})
+		sets.Set(prefix, folderSet{p, slices.DeleteFunc(slices.Clone(all), isOutside), p.isLocal(), p.isBucket()})
 	}
 	t.folders.Store(sets)
 }
@@ -81,12 +106,14 @@ func (o *origin) isDrained() bool {
 }
 
 // readFolder returns the response of the folder o, which costs none of the request's attempts.
-func (hr *httpRouter) readFolder(req *http.Request, o *origin, path string) (httpAttempt, error) {
+func (hr *httpRouter) readFolder(
+	req *http.Request, opts proxy.FetchOptions, o *origin, path string,
+) (httpAttempt, error) {
 	replacesServers := (o.IsBackup() || o.isDrained()) && !hr.table.foldersAt(path).isLocal
-	ctx := search.WithAttempts(req.Context(), nil)
-	rr := &retryableRequest{router: hr, req: req, ctx: ctx, body: httpclient.NewRetryableBody(nil)}
-	rr.hardTimeout = headerTimeoutOf(req, rr.body)
-	a := rr.attempt(ctx, o, httpclient.HeaderTimeout{})
+	ctx := req.Context()
+	rr := &retryableRequest{router: hr, req: req, opts: opts, body: httpclient.NewRetryableBody(nil)}
+	rr.hardTimeout = rr.headerTimeout()
+	a := rr.attempt(ctx, o, httpclient.Limits{})
 	if a.err != nil {
 		return a, rr.failure()
 	}
@@ -102,7 +129,7 @@ func (hr *httpRouter) readFolder(req *http.Request, o *origin, path string) (htt
 func (rr *retryableRequest) isRefusal(a httpAttempt) bool {
 	answer := rr.answerOf(a)
 	if answer.Verdict == search.Lacks && a.o.Bucket == nil {
-		return answer.Status == http.StatusForbidden || search.AttemptsOf(rr.ctx).DoubtsLack()
+		return answer.Status == http.StatusForbidden || rr.budget.DoubtsLack()
 	}
 	isRateLimited := answer.Status == http.StatusTooManyRequests && a.o.Bucket == nil
 	return isRateLimited || answer.Verdict == search.Refuses
@@ -110,6 +137,11 @@ func (rr *retryableRequest) isRefusal(a httpAttempt) bool {
 
 func (p *pool) isLocal() bool {
 	return !slices.ContainsFunc(p.configs, func(e *catalog.Entry) bool { return !e.IsFolder() })
+}
+
+func (p *pool) isBucket() bool {
+	seesViewers := func(e *catalog.Entry) bool { return !e.IsFolder() && e.Bucket == nil }
+	return !p.isLocal() && !slices.ContainsFunc(p.configs, seesViewers)
 }
 
 // serverPools returns the pools that count for readiness. Folders do not, since they are always up. t.mu must be held.

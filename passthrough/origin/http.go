@@ -18,6 +18,7 @@ import (
 	"weir/passthrough/internal/download"
 	"weir/passthrough/internal/httpclient"
 	"weir/proxy"
+	"weir/proxy/format/cachecontrol"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/login"
 	"weir/proxy/policy/search"
@@ -28,24 +29,24 @@ import (
 	"weir/proxy/traffic/uplink"
 )
 
-// RoundTrip implements [proxy.Upstream]. It tries the candidates in order until one responds.
+// Fetch implements [proxy.Upstream]. It tries the candidates in order until one responds.
 //
 // After a failed dial, any request is retried if its body can still be sent. After other errors, only idempotent
 // requests are (RFC 9110 §9.2.2). If an origin responds, but lacks the resource, is full or is broken, reads and the
 // signaling of WHEP and WHIP start a search (http_search.go). One loop makes all these attempts (http_retry.go), and
-// the [search.Attempts] of the context limit them.
+// opts.Attempts limit them.
 //
-// With several origins, RoundTrip also keeps viewers at their origin and live manifests from moving backward (package
+// With several origins, Fetch also keeps viewers at their origin and live manifests from moving backward (package
 // consistency), fetches all ranges of a file from one origin and resumes interrupted bodies (package download), and
 // hedges slow requests (http_policies.go, http_in_use.go).
 //
 // Redirects between origins are followed (http_redirect.go), and the URIs in manifests lead to the edge
 // (http_manifest.go).
 //
-// The response headers must arrive within the timeout that package forward stores in the request's context. After that,
-// GET and HEAD move to the next origin, and other methods fail with OriginSlow. Only the context limits the total time.
-func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
-	if err := b.uplink.AdmitRequest(req); err != nil {
+// The response headers must arrive within opts.HeaderTimeout. After that, GET and HEAD move to the next origin, and
+// other methods fail with OriginSlow. Only the context limits the total time.
+func (b *Balancer) Fetch(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+	if err := b.uplink.AdmitRequest(req, opts.Demand); err != nil {
 		return nil, refuseUnsent(req, err)
 	}
 	req, err := withRepeatableBody(req)
@@ -53,7 +54,7 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 		return nil, err
 	}
 	body := httpclient.NewRetryableBody(req.Body)
-	best, err := b.router.route(req, body, req.URL.Path)
+	best, err := b.router.route(req, opts, body, req.URL.Path)
 	isFromFolder := best.o != nil && best.o.IsFolder() // which does not get the body
 	body.Release(err == nil && !isFromFolder)
 	if err != nil {
@@ -69,7 +70,7 @@ func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
 	case forward.IsBuffered(res.Body):
 		b.uplink.CountResponse(res)
 	default: // outside the resumable body, which would take a pause for a stall
-		b.uplink.Pace(req, res)
+		b.uplink.Pace(req, res, opts.Demand)
 	}
 	return res, nil
 }
@@ -88,18 +89,23 @@ type httpRouter struct {
 
 	credentials    credentialPolicy
 	manifestMemory *semaphore.Weighted // see longManifestMemory
+	gzipped        *gzipCache
 }
 
 // prefetchHeadroom is how many places a prefetch leaves at an origin with a limit, for a viewer's audio and video.
 const prefetchHeadroom = 2
 
 // route sends req to the origins that serve path, and returns the attempt whose response is to be served.
-func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, path string) (httpAttempt, error) {
+func (hr *httpRouter) route(
+	req *http.Request, opts proxy.FetchOptions, body *httpclient.RetryableBody, path string,
+) (httpAttempt, error) {
+	req, tag := hr.table.cutTag(req, path)
 	folder, isBackup := hr.table.folderFor(req, path)
 	if folder != nil && !isBackup {
-		return hr.readFolder(req, folder, path)
+		return hr.readFolder(req, opts, folder, path)
 	}
-	rr := &retryableRequest{router: hr, req: req, body: body, hardTimeout: headerTimeoutOf(req, body)}
+	rr := &retryableRequest{router: hr, req: req, opts: opts, body: body, tag: tag}
+	rr.hardTimeout = rr.headerTimeout()
 	if folder == nil {
 		return rr.askServers(path)
 	}
@@ -112,31 +118,26 @@ func (hr *httpRouter) route(req *http.Request, body *httpclient.RetryableBody, p
 		return best, err
 	}
 	best.close()
-	return hr.readFolder(req, folder, path)
+	return hr.readFolder(req, opts, folder, path)
 }
 
 // askServers is route without the folders.
 func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
 	hr, req := rr.router, rr.req
 	q := selectionCriteria{protocol: httpProtocol, path: path, origin: req.URL.Host}
-	if d := uplink.DemandOf(req.Context()); d.IsBackground() && d.IsPrefetch {
+	if leavesHeadroom(rr.opts) {
 		q.headroom = prefetchHeadroom
 	}
-	rr.ctx = req.Context()
-	attempts := search.AttemptsOf(rr.ctx)
-	if attempts == nil {
-		attempts = &rr.budget
-		rr.ctx = search.WithAttempts(rr.ctx, attempts)
-	}
+	rr.budget = cmp.Or(rr.opts.Attempts, &rr.ownBudget)
 	mirrors, size := hr.table.mirrorPool(q)
-	attempts.SetOrigins(size)
+	rr.budget.SetOrigins(size)
 	if mirrors != nil || q.origin != "" { // a host may have several addresses
 		q.stickyKey = hr.streams.StreamKey(req.URL.Path)
 	}
 	if mirrors != nil {
-		rr.useMirrors(mirrors, &q, hr.clientOf(req))
+		rr.useMirrors(mirrors, &q, rr.client())
 	}
-	origins, err := hr.candidatesFor(req, q)
+	origins, err := hr.candidatesFor(req, rr.opts, q)
 	if err != nil {
 		return httpAttempt{}, err
 	}
@@ -170,20 +171,25 @@ func (rr *retryableRequest) askServers(path string) (httpAttempt, error) {
 		rr.joinIcecastPages(best)
 	}
 	if best.manifest == nil && !forward.IsBuffered(best.res.Body) && hr.opts.Failover.Has("http") {
-		hr.makeResumable(req, best.res, best.o, q)
+		rr.makeResumable(best.res, best.o, q)
 	}
 	if mirrors != nil && rr.stream == nil && req.Method == http.MethodGet {
 		hr.streams.Sniff(req.URL.Path, best.res)
 	}
+	rr.stream.SampleClock(best.forTracker())
+	if rr.tag.Shift != 0 && best.res.StatusCode == http.StatusOK {
+		shiftTimestamps(best.res, req.Method, rr.tag.Shift)
+	}
 	return best, nil
 }
 
-// clientOf returns the address by which the viewer of req is placed at an origin. It is the zero value if the cache or
+// client returns the address by which the viewer of req is placed at an origin. It is the zero value if the cache or
 // another proxy has sent req, which may mix the responses for different viewers, and with the strategy "hash".
-func (hr *httpRouter) clientOf(req *http.Request) netip.Addr {
+func (rr *retryableRequest) client() netip.Addr {
+	hr, req := rr.router, rr.req
 	via := req.Header["Via"] // includes this edge
 	isProxied := len(via) > 1 || len(via) == 1 && strings.Contains(via[0], ",")
-	if isProxied || search.AttemptsOf(req.Context()) != nil || hr.opts.Balance == "hash" {
+	if isProxied || rr.opts.Attempts != nil || hr.opts.Balance == "hash" {
 		return netip.Addr{}
 	}
 	return proxy.ViewerFrom(req.Context()).Addr.Addr()
@@ -193,7 +199,7 @@ func (hr *httpRouter) clientOf(req *http.Request) netip.Addr {
 func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, client netip.Addr) {
 	hr, req := rr.router, rr.req
 	if forward.IsIcecastSource(req) {
-		rr.isNewMount = hr.placeIcecastSource(req, mirrors, q)
+		rr.isNewMount = rr.placeIcecastSource(mirrors, q)
 		return
 	}
 	if isGetOrHead(req) && rr.body.IsEmpty() && hr.opts.Failover.Has("http") {
@@ -201,7 +207,9 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 		rr.pool.budget.credit(retryRatio)
 	}
 	if rr.pool != nil && q.stickyKey != "" {
-		rr.stream = hr.streams.NewRequest(req, consistency.Scope{Pool: mirrors.id, Key: q.stickyKey, Client: client})
+		scope := consistency.Scope{Pool: mirrors.id, Key: q.stickyKey, Client: client, Tag: rr.tag}
+		rr.stream = hr.streams.NewRequest(req, scope)
+		q.ignoresLoad = rr.stream.IsRendition() && !client.IsValid()
 		if client.IsValid() && q.stickyKey != req.URL.Path { // a progressive stream has no manifest
 			q.stickyKey += "\x00" + client.String()
 		}
@@ -218,9 +226,11 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 		if !rr.stream.IsManifest() { // it lacks the last segments before the move, but has not lost the stream
 			return
 		}
+	} else {
+		rr.stream.HasSession(q.prefer)
 	}
 	if req.Method == http.MethodGet && q.prefer == "" && !rr.stream.IsManifest() {
-		q.prefer = hr.downloads.MirrorOf(req)
+		q.prefer = hr.downloads.MirrorOf(req, rr.opts.Version)
 	}
 	if q.prefer == "" {
 		var isFirm bool
@@ -234,8 +244,10 @@ func (rr *retryableRequest) useMirrors(mirrors *pool, q *selectionCriteria, clie
 
 // makeResumable makes the body of res, the response of o, continue on another origin for q after a failure, if that is
 // safe.
-func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *origin, q selectionCriteria) {
-	hr.downloads.MakeResumable(req, res, mirror{hr, o}, func() (others []download.Origin) {
+func (rr *retryableRequest) makeResumable(res *http.Response, o *origin, q selectionCriteria) {
+	hr, req := rr.router, rr.req
+	isForEdge := rr.opts.IsForEdge
+	hr.downloads.MakeResumable(req, res, mirror{hr, o, isForEdge}, func() (others []download.Origin) {
 		q := q
 		q.avoid, q.dryRun = []string{o.name}, true
 		candidates, _ := hr.table.candidates(q) // none after an error
@@ -245,7 +257,7 @@ func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *or
 		}
 		for _, other := range candidates {
 			if other != o {
-				others = append(others, mirror{hr, other})
+				others = append(others, mirror{hr, other, isForEdge})
 			}
 		}
 		return others
@@ -254,8 +266,9 @@ func (hr *httpRouter) makeResumable(req *http.Request, res *http.Response, o *or
 
 // A mirror implements [download.Origin].
 type mirror struct {
-	router *httpRouter
-	o      *origin
+	router    *httpRouter
+	o         *origin
+	isForEdge bool // see proxy.FetchOptions
 }
 
 func (m mirror) Name() string            { return m.o.name }
@@ -265,19 +278,20 @@ func (m mirror) Latency() (header, body *httpclient.Latency) {
 	return &m.o.headerLatency, &m.o.bodyLatency
 }
 
-func (m mirror) Send(req *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	ctx := search.WithAttempts(req.Context(), nil) // package download has its own limit
-	x, err := m.router.follow(m.o, req, m.router.originRequest(ctx, req, m.o), w)
+func (m mirror) Send(req *http.Request, w httpclient.Limits) (*http.Response, error) {
+	out := m.router.originRequest(req.Context(), req, m.o)
+	// There is no budget, since package download has its own limit.
+	x, err := m.router.follow(exchange{o: m.o, req: req, out: out, isForEdge: m.isForEdge}, w)
 	return x.res, err
 }
 
 // send sends one request to one origin, with the edge's credentials if it may have them. The request counts toward the
 // origin's load until the response body is fully read, fails or is closed.
-func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
-	if !search.AttemptsOf(out.Context()).Spend() {
+func (hr *httpRouter) send(o *origin, out *http.Request, w httpclient.Limits) (*http.Response, error) {
+	if !w.Attempts.Spend() {
 		return nil, refuseUnsent(out, errNoAttempts)
 	}
-	if o.Bucket != nil && out.Method != http.MethodOptions { // a CORS preflight needs no signature
+	if o.Bucket != nil {
 		return hr.sendSigned(o, out, w)
 	}
 	attempt := o.loginTo(out.URL.Path)
@@ -316,7 +330,15 @@ func refuseUnsent(out *http.Request, err error) error {
 }
 
 // sendSigned is send for a private bucket.
-func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Limits) (*http.Response, error) {
+	send := func(req *http.Request) (*http.Response, error) { return hr.exchange(o, req, w) }
+	if out.Method == http.MethodOptions { // a CORS preflight needs no signature
+		res, err := o.Bucket.DoUnsigned(out, send)
+		if err != nil {
+			return nil, hr.reportError(out.Context(), o, err)
+		}
+		return res, nil
+	}
 	if out.Body != nil {
 		out.Body.Close() //nolint:errcheck // required by http.RoundTripper
 	}
@@ -324,9 +346,7 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 	if err != nil {
 		return nil, err
 	}
-	res, err := o.Bucket.Do(signed, o.Header, func(req *http.Request) (*http.Response, error) {
-		return hr.exchange(o, req, w)
-	})
+	res, err := o.Bucket.Do(signed, o.Header, send)
 	if err != nil {
 		return nil, hr.reportError(out.Context(), o, err)
 	}
@@ -334,7 +354,7 @@ func (hr *httpRouter) sendSigned(o *origin, out *http.Request, w httpclient.Head
 }
 
 // exchange sends out as it is, and counts its result.
-func (hr *httpRouter) exchange(o *origin, out *http.Request, w httpclient.HeaderTimeout) (*http.Response, error) {
+func (hr *httpRouter) exchange(o *origin, out *http.Request, w httpclient.Limits) (*http.Response, error) {
 	o.awaitingHeader.Add(1)
 	defer o.awaitingHeader.Add(-1)
 	outcome.TraceOf(out.Context()).BeginAttempt(o.name, false)
@@ -343,6 +363,7 @@ func (hr *httpRouter) exchange(o *origin, out *http.Request, w httpclient.Header
 	res, err := httpclient.Send(o.http, o.Proxy.Request(out), w, o.acquire())
 	if err == nil {
 		o.noteAnswer()
+		cachecontrol.RestoreForTier(res.Header)
 	}
 	if o.Proxy != nil {
 		res, err = egress.Check(res, err)
@@ -389,11 +410,10 @@ func (hr *httpRouter) originRequest(ctx context.Context, req *http.Request, o *o
 // attempts.
 const slowRequestFactor = 3
 
-// headerTimeoutOf returns the time allowed for the response headers of req. Zero means that only the request's context
-// applies.
-func headerTimeoutOf(req *http.Request, body *httpclient.RetryableBody) time.Duration {
-	limit := forward.HeaderTimeout(req.Context())
-	if !body.IsEmpty() || consistency.IsBlockingReload(req.URL) {
+// headerTimeout returns the time allowed for the response headers. Zero means that only the request's context applies.
+func (rr *retryableRequest) headerTimeout() time.Duration {
+	limit := rr.opts.HeaderTimeout
+	if !rr.body.IsEmpty() || consistency.IsBlockingReload(rr.req.URL) {
 		limit *= slowRequestFactor
 	}
 	return limit

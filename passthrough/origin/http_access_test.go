@@ -8,11 +8,14 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"path"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
 )
 
@@ -128,6 +131,36 @@ func TestOnlyReadsOfObjectsAreSigned(t *testing.T) {
 		method, target, _ := strings.Cut(request, " ")
 		if _, err := b.RoundTrip(newRequest(t, method, target, nil)); err == nil {
 			t.Errorf("%s has reached the bucket", request)
+		}
+	}
+}
+
+func TestBucketShowsViewersNeitherRedirectNorMetadata(t *testing.T) {
+	b := balancerAt(t, func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("X-Amz-Request-Id", "1")
+		w.Header().Set("X-Amz-Meta-Owner", "finance")
+		w.Header().Set("Location", "https://regional.example/films/1")
+		code, _ := strconv.Atoi(path.Base(r.URL.Path))
+		w.WriteHeader(code)
+	}, "-origin", "http://k:s@a/films#s3=x,path=/private,strip", "-origin", "http://b#path=/public")
+	for _, method := range []string{"GET", "HEAD", "OPTIONS"} {
+		for _, code := range []int{200, 304, 403, 404, 307} {
+			for folder, isPrivate := range map[string]bool{"/private/": true, "/public/": false} {
+				res, err := b.RoundTrip(newRequest(t, method, fmt.Sprint(folder, code), nil))
+				if isPrivate && code == http.StatusTemporaryRedirect {
+					if err == nil || !strings.Contains(err.Error(), "region") {
+						t.Errorf("%s with a redirect: %v", method, err)
+					}
+					continue
+				}
+				proxytest.Must(t, err)
+				res.Body.Close()
+				hasHeaders := res.Header["X-Amz-Request-Id"] != nil || res.Header["X-Amz-Meta-Owner"] != nil
+				isLack := search.OfHTTP(res).Verdict == search.Lacks
+				if res.StatusCode != code || hasHeaders == isPrivate || isLack != (code == 403 || code == 404) {
+					t.Errorf("%s %s%d: %s with %v", method, folder, code, res.Status, res.Header)
+				}
+			}
 		}
 	}
 }

@@ -186,7 +186,7 @@ func TestCachedPlaylistIsPerViewer(t *testing.T) {
 // An origin is not blamed for a request that is equally slow on all origins.
 func TestUniformLatencyIsNoFailure(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c")
 		servePipes(b, func(string, *http.Request) (string, time.Duration) { return "x", 8 * time.Second })
 		var all sync.WaitGroup
 		for i := range 12 {
@@ -201,7 +201,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 		closeIdle(b)
 	})
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		dir, one := dirPreferring(t, b, 0), b.table.all()[0]
 		var next time.Time // when the next segment becomes available
 		serveRaw(b, func(addr string, r *http.Request, c net.Conn) {
@@ -232,7 +232,7 @@ func TestUniformLatencyIsNoFailure(t *testing.T) {
 // Requests that wait for headers do not protect an origin from ejection, but those that receive data do.
 func TestHangingRequestsDoNotPreventEjection(t *testing.T) {
 	for hanging, want := range map[int64]string{0: health.Up, 300: health.Ejected} {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		o := b.table.all()[0]
 		b.recorder.recordSuccess(o)
 		o.sessions = 300
@@ -251,7 +251,7 @@ func TestBrokenPlaylist(t *testing.T) {
 	f := func(part string, hangs bool, limit time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			dir, one := dirPreferring(t, b, 0), b.table.all()[0]
 			var broken atomic.Bool
 			serveRaw(b, func(addr string, _ *http.Request, c net.Conn) {
@@ -287,7 +287,8 @@ func TestBrokenPlaylist(t *testing.T) {
 // Looking for origins that could resume a body does not advance the round robin.
 func TestDryRunKeepsRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b",
+		b := balancer(t, "-origin.health-interval=0", "-origin.balance=roundrobin", "-origin", "http://a",
+			"-origin", "http://b",
 			"-origin", "http://c")
 		var mu sync.Mutex
 		asked := map[string]int{}

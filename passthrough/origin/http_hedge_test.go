@@ -19,7 +19,7 @@ import (
 // is routed to the first.
 func hedgingBalancer(t testing.TB, first responder) (b *Balancer, dir string) {
 	t.Helper()
-	b = balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+	b = balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 	dir = dirPreferring(t, b, 0)
 	servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
 		if addr == b.table.all()[0].addr {
@@ -138,7 +138,7 @@ func closeIdle(b *Balancer) {
 func TestSlowOriginIsWaitedFor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := 1500 * time.Millisecond
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		url, one := dirPreferring(t, b, 0)+"/seg7.ts", b.table.all()[0]
 		var asked [2]atomic.Int32
 		servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
@@ -170,7 +170,7 @@ func TestNotHedged(t *testing.T) {
 	f := func(method string, flags ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, append(flags, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")...)
+			b := balancer(t, append(flags, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")...)
 			url := dirPreferring(t, b, 0) + "/seg7.ts"
 			servePipes(b, func(string, *http.Request) (string, time.Duration) { return "", 20 * time.Second })
 			if d := latency(t, b, method, url); d != 20*time.Second || b.router.metrics.hedged.Load() != 0 {
@@ -188,7 +188,8 @@ func TestNotHedged(t *testing.T) {
 // The hedging delay adapts to a slow service after its first response.
 func TestHedgeLearns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin.balance=roundrobin", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin.balance=roundrobin", "-origin", "http://a",
+			"-origin", "http://b")
 		servePipes(b, func(string, *http.Request) (string, time.Duration) { return "x", 10 * time.Second })
 		var asked uint64
 		for range 20 {
@@ -244,7 +245,7 @@ func TestHedge(t *testing.T) {
 		want int, elapsed time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			url := dirPreferring(t, b, 0) + name
 			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 				if addr == b.table.all()[0].addr {
@@ -315,7 +316,7 @@ func TestHedgeWhileDialing(t *testing.T) {
 // Another origin's 404 is served as soon as the slow origin is known to be down.
 func TestDownOriginIsNotOutwaited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		url, slow := dirPreferring(t, b, 0)+"/7.ts", b.table.all()[0]
 		servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 			if addr == slow.addr {

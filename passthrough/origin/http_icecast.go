@@ -24,17 +24,20 @@ const sourceLimitTTL = 30 * time.Second
 
 // placeIcecastSource sends an encoder to the origin that already has its mount, and so can refuse it. It asks with a
 // command that the encoder's password allows. isNew reports that no origin has the mount.
-func (hr *httpRouter) placeIcecastSource(req *http.Request, mirrors *pool, q *selectionCriteria) (isNew bool) {
+func (rr *retryableRequest) placeIcecastSource(mirrors *pool, q *selectionCriteria) (isNew bool) {
+	hr, req := rr.router, rr.req
+	opts := rr.opts
+	opts.Attempts = nil // the lookup has a budget of its own
 	root := hr.table.rootOf(mirrors)
 	mount := strings.TrimPrefix(req.URL.Path, root)
-	ctx, cancel := context.WithTimeout(search.WithAttempts(req.Context(), nil), 2*hr.opts.Timeout)
+	ctx, cancel := context.WithTimeout(req.Context(), 2*hr.opts.Timeout)
 	defer cancel()
 	query := "mount=" + strings.ReplaceAll(url.QueryEscape(mount), "+", "%20")
 	lookup := &http.Request{
 		Method: http.MethodGet, Host: req.Host, Header: http.Header{"Authorization": req.Header["Authorization"]},
 		URL: &url.URL{Path: root + "/admin/listclients", RawQuery: query},
 	}
-	a, err := hr.route(lookup.WithContext(ctx), httpclient.NewRetryableBody(nil), req.URL.Path)
+	a, err := hr.route(lookup.WithContext(ctx), opts, httpclient.NewRetryableBody(nil), req.URL.Path)
 	if err != nil {
 		return false
 	}
@@ -100,9 +103,9 @@ func (rr *retryableRequest) joinIcecastPages(a httpAttempt) {
 // fetchIcecastPage returns nil if o does not serve the page.
 func (rr *retryableRequest) fetchIcecastPage(o *origin) []byte {
 	defer proxy.Recover(rr.router.log, proxy.ScopeHTTP, nil)
-	ctx, cancel := context.WithTimeout(rr.ctx, rr.router.opts.Timeout)
+	ctx, cancel := context.WithTimeout(rr.req.Context(), rr.router.opts.Timeout)
 	defer cancel()
-	a := rr.attempt(ctx, o, httpclient.HeaderTimeout{})
+	a := rr.attempt(ctx, o, httpclient.Limits{})
 	defer a.close()
 	if a.err != nil || !icecast.IsPage(a.res.StatusCode, a.res.Header) {
 		return nil

@@ -11,9 +11,10 @@ import (
 	"weir/proxy/protocol/forward"
 )
 
-// The origin in use is the one that has served the start of a download, or the client's playlist. Two answers of other
-// origins are of no use in place of its own: another version of the file cuts the download, and an old, ended playlist
-// ends the broadcast for good. While the origin in use is only slow, the request waits for it instead.
+// The origin in use is the one that has served the start of a download, or the client's playlist. Some answers of other
+// origins are of little use in place of its own: another version of the file cuts the download, an old, ended playlist
+// ends the broadcast for good, and another packager's takes a discontinuity. While the origin in use is only slow, the
+// request waits for it instead.
 
 // versionTimeout limits the wait for a version of a file. It ends before a player's timeout of 10 s, so that a hung
 // mirror does not keep new viewers from the other version. The cache asks again for a response that has begun.
@@ -32,6 +33,20 @@ func (rr *retryableRequest) isInUseSlow() bool {
 	return rr.inUse != nil && !rr.hasInUseAnswered.Load() && !rr.router.table.isGone(rr.inUse.name)
 }
 
+// noteAnswer ends the wait for the origin in use if a is its answer. An answer that settles the request must not do
+// that, because the search would then give up just before it receives it.
+func (rr *retryableRequest) noteAnswer(a httpAttempt, verdict search.Verdict) {
+	if a.o == rr.inUse && a.isAnswered && verdict != search.Served {
+		rr.hasInUseAnswered.Store(true)
+	}
+}
+
+func (rr *retryableRequest) isInUseDraining() bool {
+	rr.router.table.mu.Lock()
+	defer rr.router.table.mu.Unlock()
+	return rr.inUse.agent.isDraining()
+}
+
 // mustAwaitInUse reports whether the request still waits for the origin in use, although it has the result best.
 func (rr *retryableRequest) mustAwaitInUse(best search.Result[httpAttempt]) bool {
 	isOtherVersion := best.Verdict == search.Outdated && !best.Value.isOutdated
@@ -39,7 +54,9 @@ func (rr *retryableRequest) mustAwaitInUse(best search.Result[httpAttempt]) bool
 	switch {
 	case best.Value.endsEarly:
 		limit = cmp.Or(rr.hardTimeout, forward.LastResortTimeout)
-	case isOtherVersion && !forward.CanRestart(rr.ctx):
+	case best.Value.isPremature:
+		limit = min(2*rr.stream.TargetDuration(), versionTimeout) // its playlist then counts as stalled
+	case isOtherVersion && !rr.opts.CanRestart:
 		limit = versionTimeout
 	}
 	return time.Since(rr.start) < limit && rr.isInUseSlow()
@@ -68,13 +85,14 @@ func (rr *retryableRequest) hasTimedOut(o *origin) bool {
 	return slices.Contains(rr.timedOut, o)
 }
 
-// withoutDate returns h without If-Modified-Since. The date of one origin's manifest says nothing about another's, and
-// the 304 for an older one would move the client to it.
-func withoutDate(h http.Header) http.Header {
-	if h["If-Modified-Since"] == nil {
+// withoutValidators returns h without its conditions. The validators of one origin's manifest say nothing about
+// another's, whose ETag may also be made of a date and a size, and a 304 would move the client to it.
+func withoutValidators(h http.Header) http.Header {
+	if h["If-Modified-Since"] == nil && h["If-None-Match"] == nil {
 		return h
 	}
 	h = maps.Clone(h)
 	delete(h, "If-Modified-Since")
+	delete(h, "If-None-Match")
 	return h
 }

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/protocol/forward"
 )
 
 // A falteringOrigin serves one body at all paths, and may pause.
@@ -78,7 +77,7 @@ func (o *falteringOrigin) respond(ctx context.Context, c net.Conn, at time.Time)
 // withSpare runs f on simulated time with two origins, and a folder whose requests go to the first.
 func withSpare(t *testing.T, f func(t *testing.T, b *Balancer, dir string, used, spare *falteringOrigin)) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		origins := map[byte]*falteringOrigin{'a': {}, 'b': {}}
 		b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return origins[addr[0]].dial(t.Context()) }
 		f(t, b, dirPreferring(t, b, 0), origins['a'], origins['b'])
@@ -266,14 +265,14 @@ func TestSlowSliceLosesOnlyToItsOwnVersion(t *testing.T) {
 			used.pause(hiccup)
 			req := newRequest(t, http.MethodGet, dir+"/movie.mp4", nil)
 			req.Header.Set("Range", "bytes=1000-1999")
+			var opts proxy.FetchOptions
 			if strings.HasPrefix(etag, "W/") {
-				version := forward.Version{ETag: etag, LastModified: modified.Format(http.TimeFormat)}
-				req = req.WithContext(forward.WithVersion(req.Context(), version))
+				opts.Version = &proxy.FileVersion{ETag: etag, LastModified: modified.Format(http.TimeFormat)}
 			} else {
 				req.Header.Set("If-Range", etag)
 			}
 			began := time.Now()
-			res, err := b.RoundTrip(req)
+			res, err := b.Fetch(req, opts)
 			if err != nil {
 				t.Fatalf("%s beside %s: %v", etag, otherTag, err)
 			}
@@ -303,11 +302,8 @@ func TestHungMirrorDoesNotKeepViewersFromAnotherVersion(t *testing.T) {
 			req := newRequest(t, http.MethodGet, dir+"/movie.mp4", nil)
 			req.Header.Set("Range", "bytes=1000-1999")
 			req.Header.Set("If-Range", `"a"`)
-			if canRestart {
-				req = req.WithContext(forward.WithRestart(req.Context()))
-			}
 			began := time.Now()
-			res, err := b.RoundTrip(req)
+			res, err := b.Fetch(req, proxy.FetchOptions{CanRestart: canRestart})
 			if err != nil {
 				t.Fatal(err)
 			}

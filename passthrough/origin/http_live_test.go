@@ -21,6 +21,7 @@ import (
 type liveOrigin struct {
 	*httptest.Server
 	first atomic.Uint64 // media sequence number of the first segment
+	tags  string        // more lines of the playlist
 	down  atomic.Bool
 	asked atomic.Int64
 	last  atomic.Pointer[http.Request]
@@ -46,7 +47,7 @@ func (o *liveOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	first := o.first.Load()
 	if strings.HasSuffix(r.URL.Path, ".m3u8") {
-		_, _ = io.WriteString(w, livePlaylist(first, 6))
+		_, _ = io.WriteString(w, livePlaylist(first, 6)+o.tags)
 		return
 	}
 	var n uint64
@@ -65,6 +66,13 @@ func livePlaylist(first uint64, segments int) string {
 		fmt.Fprintf(&b, "#EXTINF:2.0,\nseg%d.ts\n", first+uint64(i))
 	}
 	return b.String()
+}
+
+// fixNumbers makes the playlists of origins ones that cannot be renumbered.
+func fixNumbers(origins ...*liveOrigin) {
+	for _, o := range origins {
+		o.tags = "#EXT-X-SERVER-CONTROL:CAN-BLOCK-RELOAD=YES\n"
+	}
 }
 
 func (o *liveOrigin) addr() string { return strings.TrimPrefix(o.URL, "http://") }
@@ -89,7 +97,7 @@ func liveBalancer(t testing.TB, b *Balancer, origins ...*liveOrigin) *Balancer {
 	for _, o := range origins {
 		down[o.addr()] = &o.down
 	}
-	dial := b.Dial
+	dial := new(net.Dialer).DialContext
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if down[addr].Load() {
 			return nil, syscall.ECONNREFUSED
@@ -116,7 +124,7 @@ func newLiveBalancer(t testing.TB, origins ...*liveOrigin) *Balancer {
 	for _, o := range origins {
 		args = append(args, "-origin", o.URL)
 	}
-	return liveBalancer(t, balancer(t, append(args, "-origin.check=0")...), origins...)
+	return liveBalancer(t, balancer(t, append(args, "-origin.health-interval=0")...), origins...)
 }
 
 // dirPreferring returns a directory whose requests are routed to the i-th origin first.

@@ -2,7 +2,6 @@ package origin
 
 import (
 	"bytes"
-	"compress/gzip"
 	"errors"
 	"maps"
 	"net/http"
@@ -122,8 +121,9 @@ func (hr *httpRouter) refetchManifest(x *exchange, timeout time.Duration) error 
 	req := x.req.Clone(x.out.Context())
 	req.Method, req.Body, req.ContentLength, req.Header = http.MethodGet, nil, 0, withReadableCodings(req.Header)
 	req.Header.Del("Range")
-	out := hr.originRequest(req.Context(), req, x.o)
-	whole, err := hr.follow(x.o, req, out, httpclient.HeaderTimeout{Hard: timeout})
+	again := *x
+	again.req, again.out = req, hr.originRequest(req.Context(), req, x.o)
+	whole, err := hr.follow(again, httpclient.Limits{Hard: timeout})
 	if err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (hr *httpRouter) rewriteManifest(
 	if err != nil {
 		return nil, false, err
 	}
-	text, isWhole := manifest.Decode(data, x.coding())
+	text, isWhole := hr.gzipped.decode(x, data)
 	switch {
 	case isWhole && hasMemory:
 	case hr.rewriteByLine(x, kind), x.rewrite(text) == nil:
@@ -168,7 +168,8 @@ func (hr *httpRouter) rewriteManifest(
 		return nil, false, nil
 	}
 	if rewritten := x.rewrite(text); rewritten != nil {
-		text, data, isChanged = rewritten, x.encode(rewritten), true
+		text, data = rewritten, hr.gzipped.encode(x, rewritten)
+		isChanged = true
 		describeWhole(x.res, len(data))
 	}
 	body.Replace(data)
@@ -229,18 +230,6 @@ func (x *exchange) isPatch() bool {
 }
 
 func (x *exchange) coding() string { return x.res.Header.Get("Content-Encoding") }
-
-// encode returns text in the coding of the response.
-func (x *exchange) encode(text []byte) []byte {
-	if !manifest.IsGzip(x.coding()) {
-		return text
-	}
-	var b bytes.Buffer
-	z := gzip.NewWriter(&b)
-	z.Write(text) //nolint:errcheck // a Buffer does not fail
-	z.Close()     //nolint:errcheck // likewise
-	return b.Bytes()
-}
 
 // describeWhole makes res the 200 response for a rewritten body of the given size.
 func describeWhole(res *http.Response, size int) {

@@ -16,7 +16,6 @@ import (
 
 	"weir/passthrough/internal/download"
 	"weir/proxy"
-	"weir/proxy/protocol/forward"
 )
 
 // mirrors returns a round-robin balancer with two origins that serve the same file with different ETags.
@@ -80,19 +79,20 @@ func TestDownloadStaysWithItsMirror(t *testing.T) {
 }
 
 // fetchVersion requests a range as the cache does for a file with a weak ETag, and returns the version that it gets.
-func fetchVersion(t *testing.T, b *Balancer, v forward.Version) forward.Version {
+func fetchVersion(t *testing.T, b *Balancer, v proxy.FileVersion) proxy.FileVersion {
 	t.Helper()
 	req := newRequest(t, http.MethodGet, "/movie.mp4", nil)
 	req.Header.Set("Range", "bytes=1000-1999")
+	var opts proxy.FetchOptions
 	if v.ETag != "" {
-		req = req.WithContext(forward.WithVersion(req.Context(), v))
+		opts.Version = &v
 	}
-	res, err := b.RoundTrip(req)
+	res, err := b.Fetch(req, opts)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer res.Body.Close()
-	return forward.Version{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
+	return proxy.FileVersion{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
 }
 
 func TestSlicesWithAWeakETagStayWithTheirVersion(t *testing.T) {
@@ -105,9 +105,9 @@ func TestSlicesWithAWeakETagStayWithTheirVersion(t *testing.T) {
 		one := &fileOrigin{file: file, header: etag(`W/"a"`), date: monday}
 		two := &fileOrigin{file: file, header: etag(otherTag), date: otherDate}
 		b := roundRobin(fileBalancer(t, one, two))
-		want := forward.Version{ETag: `W/"a"`, LastModified: monday.Format(http.TimeFormat)}
+		want := proxy.FileVersion{ETag: `W/"a"`, LastModified: monday.Format(http.TimeFormat)}
 		for range 2 { // each origin starts a download
-			fetchVersion(t, b, forward.Version{})
+			fetchVersion(t, b, proxy.FileVersion{})
 		}
 		for range 10 {
 			if got := fetchVersion(t, b, want); got != want {
@@ -191,7 +191,7 @@ func TestWholeFileWhenRangeIsGone(t *testing.T) {
 			all = append(all, &fileOrigin{hook: func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) }})
 		}
 		b := fileBalancer(t, all...)
-		dial := b.Dial
+		dial := new(net.Dialer).DialContext
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			for i, code := range codes {
 				if code == 0 && b.table.all()[i+1].addr == addr {
@@ -229,7 +229,7 @@ func TestWholeFileBesideASilentMirror(t *testing.T) {
 // The retry budget keeps a bogus If-Range from querying all origins every time.
 func TestUnknownValidatorIsBudgeted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c",
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b", "-origin", "http://c",
 			"-origin", "http://d")
 		var asked atomic.Int64
 		servePipes(b, func(string, *http.Request) (string, time.Duration) {

@@ -93,7 +93,7 @@ func TestMissingRetriesAreBudgeted(t *testing.T) {
 	f := func(dir string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			defer closeIdle(b)
 			var asked atomic.Int64
 			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {

@@ -70,7 +70,7 @@ func (p *packager) respond(w io.Writer, r *http.Request) {
 // withPackagers runs f on simulated time with a balancer for the packagers a, b and c, or the first n of them.
 func withPackagers(t *testing.T, n int, f func(t *testing.T, b *Balancer, origins map[string]*packager)) {
 	synctest.Test(t, func(t *testing.T) {
-		origins, args := map[string]*packager{}, []string{"-origin.check=0"}
+		origins, args := map[string]*packager{}, []string{"-origin.health-interval=0"}
 		for _, name := range []string{"a", "b", "c"}[:n] {
 			origins[name], args = &packager{name: name, began: time.Now()}, append(args, "-origin", "http://"+name)
 		}
@@ -221,7 +221,7 @@ func TestAttemptsAreLimited(t *testing.T) {
 	for _, n := range []int{2, 4, 16} {
 		for shift := range answers {
 			synctest.Test(t, func(t *testing.T) {
-				args := []string{"-origin.check=0"}
+				args := []string{"-origin.health-interval=0"}
 				for i := range n {
 					args = append(args, "-origin", fmt.Sprint("http://o", i))
 				}
@@ -260,7 +260,7 @@ func TestLastAttempt(t *testing.T) {
 					attempts.Spend()
 				}
 				req := newRequest(t, "GET", dir+"/7.ts", nil)
-				res, err := b.RoundTrip(req.WithContext(search.WithAttempts(t.Context(), attempts)))
+				res, err := b.Fetch(req, proxy.FetchOptions{Attempts: attempts})
 				if err == nil {
 					res.Body.Close()
 				}
@@ -291,7 +291,7 @@ func TestRenditionsComeFromOneOrigin(t *testing.T) {
 // After a failover, the cache only revalidates the playlist of an origin that was frozen all along.
 func TestFailoverToAFrozenOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 		defer closeIdle(b)
 		url, began := dirPreferring(t, b, 0)+"/index.m3u8", time.Now()
 		servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {

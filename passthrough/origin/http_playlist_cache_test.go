@@ -97,7 +97,7 @@ func TestSegmentComesLater(t *testing.T) {
 	f := func(name string, behind, want time.Duration, code int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			dir, gone := dirPreferring(t, b, 0), new(atomic.Bool)
 			began := time.Now()
 			servePipes(b, func(addr string, r *http.Request) (string, time.Duration) {
@@ -132,7 +132,7 @@ func TestLeadingOriginFreezes(t *testing.T) {
 	f := func(name string, routedTo int, want time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			defer closeIdle(b)
 			dir, isFrozen, began := dirPreferring(t, b, routedTo), new(atomic.Bool), time.Now()
 			playlist := func(first uint64) string { return strings.Replace(livePlaylist(first, 6), ":60", ":1", 1) }
@@ -163,15 +163,15 @@ func TestLeadingOriginFreezes(t *testing.T) {
 }
 
 // After the leading origin has failed, the playlist stands still for as long as the other one needs to catch up. An
-// origin with unrelated numbers is not waited for.
+// origin with unrelated numbers is not waited for. This playlist cannot be renumbered.
 func TestPlaylistWaitsForLaggingOrigin(t *testing.T) {
 	f := func(lag uint64, cookie string, isAwaited bool) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a", "-origin", "http://b")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a", "-origin", "http://b")
 			url, began := dirPreferring(t, b, 0)+"/index.m3u8", time.Now()
 			playlistAt := func(first uint64) string {
-				return strings.Replace(livePlaylist(first, 6), "DURATION:60", "DURATION:2", 1)
+				return strings.Replace(livePlaylist(first, 6), "DURATION:60", "DURATION:2\n#EXT-X-PART-INF:PART-TARGET=1", 1)
 			}
 			servePipes(b, func(addr string, _ *http.Request) (string, time.Duration) {
 				switch n := uint64(time.Since(began) / (2 * time.Second)); {

@@ -130,7 +130,7 @@ func TestPlaylistContinuesAfterAMove(t *testing.T) {
 			p.origins[0].revive(b, 0)
 			other := p.edge()
 			other.PlaylistOffsets().Merge(b.PlaylistOffsets().All())
-			if _, media := fetchText(t, other, "GET", "/hls/1.ts?hls_ctx=x"); media != "b1" {
+			if _, media := fetchText(t, other, "GET", "/hls/"+p.last.Segments[1].URI); media != "b1" {
 				t.Errorf("an edge that has not served the playlist gets the segment %s", media)
 			}
 			p.reload(other)

@@ -99,6 +99,7 @@ func TestPlaylistsNeverGoBackOverTwentyKills(t *testing.T) {
 // A stream stays pinned to the leading origin for a while, including its segment requests.
 func TestStreamGoesWhereItIsAhead(t *testing.T) {
 	one, two := newLiveOrigin(t, 1000), newLiveOrigin(t, 500)
+	fixNumbers(one, two)
 	b := newLiveBalancer(t, one, two)
 	dir := dirPreferring(t, b, 1)
 	one.first.Store(400)
@@ -131,7 +132,9 @@ func TestStreamGoesWhereItIsAhead(t *testing.T) {
 func TestPlaylistRestart(t *testing.T) {
 	core, logged := observer.New(zap.WarnLevel)
 	one, two, three := newLiveOrigin(t, 1000), newLiveOrigin(t, 500), newLiveOrigin(t, 502)
-	b := liveBalancer(t, balancerWithLog(t, zap.New(core), "-origin.check=0", "-origin", one.URL, "-origin", two.URL,
+	fixNumbers(one, two, three)
+	b := liveBalancer(t, balancerWithLog(t, zap.New(core), "-origin.health-interval=0", "-origin", one.URL,
+		"-origin", two.URL,
 		"-origin", three.URL), one, two, three)
 	url := dirPreferring(t, b, 0) + "/index.m3u8?token="
 	f := func(want, back uint64) {

@@ -150,7 +150,7 @@ func (rr *retryableRequest) pollDueSegment(yield func(search.Round) bool) {
 			return
 		}
 		// The last poll is kept for the end, and needs no token, since the segment is known to exist.
-		mayPoll := i == duePolls-1 || search.AttemptsOf(rr.ctx).Left() > 1 && rr.pool.budget.spend()
+		mayPoll := i == duePolls-1 || rr.budget.Left() > 1 && rr.pool.budget.spend()
 		if mayPoll && !yield(roundAt(lacking[0], never)) {
 			return
 		}
@@ -208,7 +208,7 @@ func (rr *retryableRequest) recovered() *origin {
 // that is due, its origin only lags, and another one gets no more time than before a hedge. Without such a response, o
 // gets as long as the first origin, because it may have to start the stream. So does the origin in use, if the viewer
 // cannot use that response.
-func (rr *retryableRequest) timeoutAt(o *origin, poor search.Result[httpAttempt]) (w httpclient.HeaderTimeout) {
+func (rr *retryableRequest) timeoutAt(o *origin, poor search.Result[httpAttempt]) (w httpclient.Limits) {
 	isUsable := poor.Verdict == search.Outdated || rr.isStalled
 	isMissingSegment := poor.Verdict == search.Lacks && rr.search.Resource.Kind == search.Segment
 	if !isUsable && !isMissingSegment {

@@ -13,7 +13,6 @@ import (
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/format/playlist"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/policy/search"
 )
 
 // maxRedirects limits the redirects between origins that one attempt follows.
@@ -21,17 +20,18 @@ const maxRedirects = 5
 
 var errRedirectLoop = &proxy.Refusal{Reason: proxy.OriginBad, Err: errors.New("the origins redirect to each other")}
 
-// follow sends out, the originRequest of req for o, and follows redirects to other configured origins. A redirect that
-// it returns leads to the edge if the edge serves its target. The response has the strictest caching rules of all hops.
-func (hr *httpRouter) follow(o *origin, req, out *http.Request, w httpclient.HeaderTimeout) (exchange, error) {
-	first := o
+// follow sends the request of start, and follows redirects to other configured origins. A redirect that it returns
+// leads to the edge if the edge serves its target. The response has the strictest caching rules of all hops.
+func (hr *httpRouter) follow(start exchange, w httpclient.Limits) (exchange, error) {
+	o, req, out := start.o, start.req, start.out
+	w.Attempts = start.budget
 	var redirects []http.Header
 	for hop := range maxRedirects + 1 {
 		res, err := hr.send(o, out, w)
 		if err != nil {
 			return exchange{}, err
 		}
-		x := exchange{o, res, hr.table, req, out}
+		x := exchange{o, res, hr.table, req, out, start.budget, start.isForEdge}
 		to := x.location()
 		if to != nil && hop > 0 { // the viewer would resolve it against another URL
 			res.Header.Set("Location", to.String())
@@ -53,7 +53,7 @@ func (hr *httpRouter) follow(o *origin, req, out *http.Request, w httpclient.Hea
 		}
 		o, out = next, hr.originRequest(out.Context(), req, next)
 		out.Body, out.URL.RawQuery = nil, to.RawQuery
-		if next.HostPort() != first.HostPort() {
+		if next.HostPort() != start.o.HostPort() {
 			out.Header = withoutCredentials(out.Header)
 		}
 		redirects = append(redirects, res.Header)
@@ -115,7 +115,7 @@ func (x *exchange) canFollow(next *origin, local string) bool {
 	if name, _ := url.PathUnescape(local); name == x.req.URL.Path {
 		return true
 	}
-	if local != "" && !search.IsForEdge(x.req.Context()) {
+	if local != "" && !x.isForEdge {
 		return false
 	}
 	hasRelativeURIs := playlist.MayBeManifest(x.req.URL.Path)

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"testing"
 
-	"weir/proxy/policy/search"
+	"weir/proxy"
 	"weir/proxy/proxytest"
 )
 
@@ -77,7 +77,7 @@ func TestFollowedRedirectKeepsRulesAndDropsCredentials(t *testing.T) {
 
 func TestEdgeFollowsItsOwnRequestToAnotherPath(t *testing.T) {
 	req := newRequest(t, "GET", "/film.mp4?/store/1.mp4", nil)
-	res, err := redirectingOrigins(t).RoundTrip(req.WithContext(search.ForEdge(req.Context())))
+	res, err := redirectingOrigins(t).Fetch(req, proxy.FetchOptions{IsForEdge: true})
 	proxytest.Must(t, err)
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {

@@ -150,7 +150,7 @@ func TestResumeByHand(t *testing.T) {
 // dialOnce makes all dials to the origin fail after the first.
 func dialOnce(b *Balancer, origin string) *Balancer {
 	var dials atomic.Int32
-	dial := b.Dial
+	dial := new(net.Dialer).DialContext
 	b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr == origin && dials.Add(1) > 1 {
 			return nil, errors.New("dead")
@@ -341,7 +341,7 @@ func TestBodyIsGivenUp(t *testing.T) {
 		t.Fatal(err)
 	}
 	out := b.router.originRequest(t.Context(), newRequest(t, "GET", "/a", nil), origins[0])
-	res, err := b.router.send(origins[0], out, httpclient.HeaderTimeout{})
+	res, err := b.router.send(origins[0], out, httpclient.Limits{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,8 +28,10 @@ type retryableRequest struct {
 	router *httpRouter
 	req    *http.Request
 	body   *httpclient.RetryableBody
-	ctx    context.Context // that of req, with a search.Attempts
-	budget search.Attempts // used unless req has one
+	opts   proxy.FetchOptions
+
+	budget    *search.Attempts // opts.Attempts, or else ownBudget; nil for a folder
+	ownBudget search.Attempts
 
 	hardTimeout time.Duration // header timeout of each attempt; 0 disables it
 	start       time.Time
@@ -39,7 +41,8 @@ type retryableRequest struct {
 	pool         *pool                // nil unless the request may be hedged, compared and resumed
 	stream       *consistency.Request // nil unless responses of different origins are compared
 	search       *search.Search
-	isSearchable bool // other origins may be asked after a response
+	tag          consistency.Tag // req lacks it
+	isSearchable bool            // other origins may be asked after a response
 	session      search.Session
 	isNewMount   bool // see placeIcecastSource
 
@@ -75,14 +78,14 @@ type attemptRecord struct {
 // run sends the request to the first candidate, and to others if that does not settle it. The first attempt, which is
 // nearly always the only one, runs on the caller's goroutine. If it is slow, its timer starts the loop.
 func (rr *retryableRequest) run() httpAttempt {
-	o, ctx := rr.origins[0], rr.ctx
+	o, ctx := rr.origins[0], rr.req.Context()
 	if rr.search == nil { // there is no other origin
-		return rr.attempt(ctx, o, httpclient.HeaderTimeout{})
+		return rr.attempt(ctx, o, httpclient.Limits{})
 	}
 	rr.attempts = append(rr.attempts, &attemptRecord{o: o, began: rr.start})
 	delay := rr.hedgeDelay(o)
 	if delay == never {
-		return rr.loop(rr.attempt(ctx, o, httpclient.HeaderTimeout{}))
+		return rr.loop(rr.attempt(ctx, o, httpclient.Limits{}))
 	}
 	var best httpAttempt
 	late, done := make(chan httpAttempt), make(chan struct{})
@@ -96,7 +99,7 @@ func (rr *retryableRequest) run() httpAttempt {
 		best = rr.loop(httpAttempt{o: o})
 		return best.res == nil || best.o != o
 	}
-	first := rr.attempt(ctx, o, httpclient.HeaderTimeout{Soft: delay, OnExpiry: hedge, IsLast: len(rr.origins) == 1})
+	first := rr.attempt(ctx, o, httpclient.Limits{Soft: delay, OnExpiry: hedge, IsLast: len(rr.origins) == 1})
 	if !rr.isLooping.Swap(true) {
 		return rr.loop(first)
 	}
@@ -122,10 +125,11 @@ func (rr *retryableRequest) loop(first httpAttempt) httpAttempt {
 	if rr.isStalled {
 		result.Verdict = search.Lacks
 	}
-	best := search.Run(rr.ctx, rr.search, result, search.Request[httpAttempt]{
+	rr.noteAnswer(first, result.Verdict)
+	best := search.Run(rr.req.Context(), rr.search, result, search.Request[httpAttempt]{
 		Ask: rr.ask, Discard: httpAttempt.close, Policies: rr.policies, IsBetter: httpAttempt.isBetter,
 		IsSequential: rr.isSequential(), IsPending: rr.late != nil, IsPatient: true, IsOptional: rr.isStalled,
-		Session: rr.session,
+		Session: rr.session, Attempts: rr.budget,
 	})
 	if len(rr.attempts) > 1 {
 		rr.recordOutcome(best)
@@ -168,6 +172,7 @@ func (rr *retryableRequest) ask(ctx context.Context, name string) (a httpAttempt
 			answer.Verdict = search.Served
 		}
 	}
+	rr.noteAnswer(a, answer.Verdict)
 	return a, answer
 }
 
@@ -206,8 +211,12 @@ func (rr *retryableRequest) errors() []error {
 }
 
 // attempt sends the request to o. It may be called concurrently.
-func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient.HeaderTimeout) (a httpAttempt) {
+func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient.Limits) (a httpAttempt) {
 	a.o = o
+	if !rr.mayServeSegment(ctx, o) {
+		a.res = notFound(rr.req)
+		return a
+	}
 	a.err = rr.send(ctx, &a, w)
 	if a.err == nil && rr.stream.HasRegistered(a.manifest) {
 		a.close()
@@ -217,18 +226,16 @@ func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient
 	if rr.hasBackupFolder && rr.isRefusal(a) {
 		rr.isRefused.Store(true)
 	}
-	isAbandoned := ctx.Err() != rr.ctx.Err() || errors.Is(a.err, httpclient.ErrHedged)
+	isAbandoned := ctx.Err() != rr.req.Context().Err() || errors.Is(a.err, httpclient.ErrHedged)
 	if a.err != nil && !isAbandoned {
 		rr.addError(a)
 	}
 	isSilent := a.err != nil && (isAbandoned || ctx.Err() != nil || isTimeout(a.err))
-	if o == rr.inUse && !isSilent {
-		rr.hasInUseAnswered.Store(true)
-	}
+	a.isAnswered = !isSilent
 	return a
 }
 
-func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclient.HeaderTimeout) (err error) {
+func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclient.Limits) (err error) {
 	out := rr.router.originRequest(ctx, rr.req, a.o)
 	out.Body, err = rr.body.Next(rr.req.GetBody)
 	if err != nil {
@@ -236,19 +243,20 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 	}
 	rr.stream.DropSkipDirective(a.o.name, out.URL)
 	isOtherManifest := rr.stream.IsManifest() && a.o != rr.inUse
-	if isOtherManifest {
-		out.Header = withoutDate(out.Header)
+	if isOtherManifest || rr.stream.IsElsewhere(a.o.name) {
+		out.Header = withoutValidators(out.Header)
 	}
 	began := time.Now()
 	w.Hard = rr.hardTimeout
-	if forward.HasDefaultTimeout(ctx) {
+	if rr.opts.IsDefaultTimeout {
 		o := a.o
 		w.Extend = func() time.Duration { return rr.extendTimeout(o) }
 	}
-	if attempts := search.AttemptsOf(rr.req.Context()); attempts != nil { // a fill has its own timer
+	if attempts := rr.opts.Attempts; attempts != nil { // a fill has its own timer
 		attempts.WatchLimit(a.o.isAtLimit)
 	}
-	x, err := rr.router.follow(a.o, rr.req, out, w)
+	start := exchange{o: a.o, req: rr.req, out: out, budget: rr.budget, isForEdge: rr.opts.IsForEdge}
+	x, err := rr.router.follow(start, w)
 	if err != nil {
 		return err
 	}
@@ -263,8 +271,12 @@ func (rr *retryableRequest) send(ctx context.Context, a *httpAttempt, w httpclie
 	}
 	a.res = x.res
 	a.manifest = rr.stream.Parse(a.forTracker(), text)
+	if rr.sampleClock(ctx, a) {
+		a.manifest = rr.stream.Parse(a.forTracker(), text)
+	}
 	a.endsEarly = isOtherManifest && rr.stream.EndsEarly(a.forTracker(), rr.inUse.name) && rr.isInUseSlow()
-	a.isOutdated = a.endsEarly || rr.stream.IsOutdated(a.forTracker())
+	a.isPremature = isOtherManifest && a.manifest.IsOtherPackager() && rr.isInUseSlow() && !rr.isInUseDraining()
+	a.isOutdated = a.endsEarly || a.isPremature || (rr.stream.IsOutdated(a.forTracker()) && !a.manifest.IsAwaited())
 	return nil
 }
 
@@ -279,12 +291,12 @@ func (rr *retryableRequest) extendTimeout(o *origin) time.Duration {
 		return 0
 	}
 	rr.router.recorder.recordFailure(o, httpclient.ErrStalled)
-	outcome.TraceOf(rr.ctx).MarkOverdue()
+	outcome.TraceOf(rr.req.Context()).MarkOverdue()
 	return extra
 }
 
 // manifestTimeout returns how long a read of a manifest from o may block.
-func (rr *retryableRequest) manifestTimeout(o *origin, w httpclient.HeaderTimeout) time.Duration {
+func (rr *retryableRequest) manifestTimeout(o *origin, w httpclient.Limits) time.Duration {
 	switch isWatched := w.Soft > 0 && !w.IsLast && rr.stream != nil; {
 	case !isWatched: // the viewer is still waiting for the response headers
 		return rr.hardTimeout
@@ -348,7 +360,7 @@ var idempotent = map[string]bool{
 
 // failure returns the error for the viewer when no origin has responded.
 func (rr *retryableRequest) failure() error {
-	ctx, errs := rr.ctx, rr.errors()
+	ctx, errs := rr.req.Context(), rr.errors()
 	err := errors.Join(errs...)
 	var refused *proxy.Refusal
 	switch {

@@ -88,8 +88,11 @@ type httpAttempt struct {
 	latency  time.Duration         // of the response header
 	err      error
 
+	isAnswered bool // the origin has responded, or has failed other than by a timeout
 	isOutdated bool // the client has seen a newer manifest
 	endsEarly  bool // and this one has ended, while the origin in use is only slow
+	// isPremature is set for another packager's playlist while the origin in use is only slow. It counts as outdated.
+	isPremature bool
 }
 
 func (a httpAttempt) close() {
@@ -133,7 +136,8 @@ func (rr *retryableRequest) answerOf(a httpAttempt) search.Answer {
 	if isAboutBucket(a.res) {
 		answer.Service = a.o.service()
 	}
-	isOtherVersion := rr.pool != nil && answer.Verdict != search.Lacks && download.IsOtherVersion(rr.req, a.res)
+	isOtherVersion := rr.pool != nil && answer.Verdict != search.Lacks &&
+		download.IsOtherVersion(rr.req, rr.opts.Version, a.res)
 	if isOtherVersion || a.isOutdated {
 		answer.Verdict = search.Outdated
 	}
@@ -184,7 +188,7 @@ func (rr *retryableRequest) remember(a httpAttempt, pool *pool) {
 		hr.recorder.markFull(a.o, sourceLimitTTL)
 	}
 	if rr.isSearchable && isProgressive(rr.search.Resource, a.res) {
-		a.o.listStream(rr.ctx, rr.req.URL.Path)
+		a.o.listStream(rr.req.Context(), rr.req.URL.Path)
 	}
 }
 

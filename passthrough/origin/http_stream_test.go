@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -48,6 +49,9 @@ func serveConn(c net.Conn, addr string, a responder) {
 			} else if len(text) > 3 &&
 				http.StatusText(int(text[0]-'0')*100+int(text[1]-'0')*10+int(text[2]-'0')) != "" {
 				status = text
+			}
+			if head, body, ok := strings.Cut(text, "\r\n\r\n"); ok {
+				status, text = head, body
 			}
 			fmt.Fprintf(c, "HTTP/1.1 %s\r\nContent-Length: %d\r\n\r\n%s", status, len(text), text)
 		}

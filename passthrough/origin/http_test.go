@@ -35,7 +35,7 @@ func httpBalancer(t testing.TB, args ...string) *Balancer {
 // higher fake load than the one before.
 func rankedBalancer(t testing.TB, args ...string) *Balancer {
 	t.Helper()
-	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.check=0"}, args...)...)
+	b := balancer(t, append([]string{"-origin.balance=leastconn", "-origin.health-interval=0"}, args...)...)
 	for i, o := range b.table.all() {
 		o.sessions = i * loadStep
 	}
@@ -283,7 +283,7 @@ func TestHTTPPools(t *testing.T) {
 }
 
 func TestHTTPNoOrigin(t *testing.T) {
-	b := httpBalancer(t, "-origin", "rtsp://127.0.0.1", "-splitter.source", "/cam=rtsp://127.0.0.1")
+	b := httpBalancer(t, "-origin", "rtsp://127.0.0.1", "-source", "/cam=rtsp://127.0.0.1")
 	body := &closeCounter{Reader: strings.NewReader("x")}
 	_, err := b.RoundTrip(newRequest(t, http.MethodPost, "/cam", body))
 	wantRefusal(t, err, proxy.NoOrigin, 0)
@@ -387,4 +387,9 @@ func TestRedirectRegainsStrippedPrefix(t *testing.T) {
 			t.Errorf("%s/old: status %d, Location %q", prefix, res.StatusCode, got)
 		}
 	}
+}
+
+// RoundTrip is Fetch without options.
+func (b *Balancer) RoundTrip(req *http.Request) (*http.Response, error) {
+	return b.Fetch(req, proxy.FetchOptions{})
 }

@@ -24,12 +24,12 @@ import (
 // elapsed time.
 func timedRequest(t *testing.T, b *Balancer, method, url string, body io.Reader) (code int, after time.Duration) {
 	t.Helper()
-	req, err := http.NewRequestWithContext(forward.WithHeaderTimeout(t.Context(), 3*time.Second), method, url, body)
+	req, err := http.NewRequestWithContext(t.Context(), method, url, body)
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	res, err := b.RoundTrip(req)
+	res, err := b.Fetch(req, proxy.FetchOptions{HeaderTimeout: 3 * time.Second})
 	if err != nil {
 		var refused *proxy.Refusal
 		if !errors.As(err, &refused) {
@@ -79,7 +79,7 @@ func TestHungOriginTimesOut(t *testing.T) {
 	f := func(method, url, body string, late time.Duration, code int, after time.Duration) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin", "http://a")
+			b := balancer(t, "-origin.health-interval=0", "-origin", "http://a")
 			serveSlowly(b, func(string) time.Duration { return late })
 			var upload io.Reader
 			if body != "" {
@@ -107,7 +107,7 @@ func TestLastResortWaitsLonger(t *testing.T) {
 	f := func(method string, isDefault bool, late time.Duration, code int, after time.Duration, origins ...string) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, append([]string{"-origin.check=0"}, origins...)...)
+			b := balancer(t, append([]string{"-origin.health-interval=0"}, origins...)...)
 			serveSlowly(b, func(string) time.Duration { return late })
 			h := forward.New(forward.Options{
 				Upstream: b, ID: "edge", Timeout: 10 * time.Second, IsDefaultTimeout: isDefault, Log: zap.NewNop(),
@@ -134,7 +134,7 @@ func TestLastResortWaitsLonger(t *testing.T) {
 // An upload that takes longer than the header timeout continues as long as data keeps coming.
 func TestSlowUploadIsNoHungOrigin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-origin.check=0", "-origin", "http://a")
+		b := balancer(t, "-origin.health-interval=0", "-origin", "http://a")
 		serveSlowly(b, func(string) time.Duration { return 0 })
 		r, w := io.Pipe()
 		go func() {
@@ -156,7 +156,7 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 	f := func(method string, code int) {
 		t.Helper()
 		synctest.Test(t, func(t *testing.T) {
-			b := balancer(t, "-origin.check=0", "-origin.failover=live", "-origin.balance=roundrobin", "-origin",
+			b := balancer(t, "-origin.health-interval=0", "-origin.failover=live", "-origin.balance=roundrobin", "-origin",
 				"http://a", "-origin", "http://b")
 			first := ""
 			serveSlowly(b, func(addr string) time.Duration {
@@ -181,7 +181,7 @@ func TestNextOriginAfterAHungOne(t *testing.T) {
 // The total wait is bounded, however many origins hang.
 func TestManyHungOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		args := []string{"-origin.check=0"}
+		args := []string{"-origin.health-interval=0"}
 		for i := range 50 {
 			args = append(args, "-origin", "http://o"+string(rune('a'+i/10))+string(rune('a'+i%10)))
 		}

@@ -14,6 +14,7 @@ import (
 	"weir/proxy/format/cachecontrol"
 	"weir/proxy/format/manifesturi"
 	"weir/proxy/format/pathtoken"
+	"weir/proxy/policy/search"
 )
 
 // An exchange is the response of an origin, with what it takes to map the URLs in it to paths at the edge.
@@ -23,6 +24,9 @@ type exchange struct {
 	table *originTable
 	req   *http.Request // for a path of the edge
 	out   *http.Request // as addressed to the origin
+
+	budget    *search.Attempts // may be nil
+	isForEdge bool             // see proxy.FetchOptions
 }
 
 // originsAt returns the HTTP origins that an authority names, with the one that has responded first. An empty scheme

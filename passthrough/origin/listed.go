@@ -2,6 +2,7 @@ package origin
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -17,15 +18,16 @@ import (
 // listedTTL is how long a listed source keeps its entries, and so its health state, after its last use.
 const listedTTL = time.Minute
 
-// listServerKey is the context key under which a dial carries Entry.ListServer.
-type listServerKey struct{}
-
-// checkListedDial is the dialer's ControlContext function. It refuses the addresses that a fetched list must not name.
-func checkListedDial(ctx context.Context, _, address string, _ syscall.RawConn) error {
-	if server, ok := ctx.Value(listServerKey{}).(netip.Addr); ok {
-		return source.CheckDial(server, address)
+// dialSocket connects to addr. If listServer is valid, it refuses the addresses that a list from there must not name.
+func (b *Balancer) dialSocket(ctx context.Context, addr string, listServer netip.Addr) (net.Conn, error) {
+	if b.Dial != nil {
+		return b.Dial(ctx, "tcp", addr)
 	}
-	return nil
+	d := net.Dialer{KeepAlive: keepAlive}
+	if listServer.IsValid() {
+		d.Control = func(_, address string, _ syscall.RawConn) error { return source.CheckDial(listServer, address) }
+	}
+	return d.DialContext(ctx, "tcp", addr)
 }
 
 // activateListed adds the entries of the listed source at path to the table, if it has one that is not there yet.

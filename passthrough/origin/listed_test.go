@@ -30,7 +30,7 @@ func TestListedSourcesAreCheap(t *testing.T) {
 
 func TestListedSourceLifecycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := balancer(t, "-splitter.source", "/own=udp://@:5000")
+		b := balancer(t, "-source", "/own=udp://@:5000")
 		b.SetListedSources(map[string]string{
 			"/own": "udp://@:5002", "/tv": "udp://@:5004#backup=udp://%40:5006", "/bad": "ftp://x",
 		})
@@ -48,7 +48,7 @@ func TestListedSourceLifecycle(t *testing.T) {
 			t.Error("an invalid target was dialed")
 		}
 		l := dial("/tv", "5004")
-		proxytest.Must(t, b.Configure(parse(t, "-splitter.source", "/own=udp://@:5000#always")))
+		proxytest.Must(t, b.Configure(parse(t, "-source", "/own=udp://@:5000#always")))
 		time.Sleep(2 * listedTTL)
 		if n := len(b.SourceOrigins("/tv")); n != 2 {
 			t.Errorf("%d origins while in use, want 2", n)

@@ -96,7 +96,7 @@ func TestHTTPProbesBackOffAfterRejectedLogin(t *testing.T) {
 
 func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s#probe=describe"), &fakeCamera{}
+		b, cam := balancer(t, "-source", "/cam=rtsp://admin:old@192.0.2.7/s#probe=describe"), &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
@@ -104,7 +104,7 @@ func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
 		if n := cam.asked.Load() / 2; n < 11 || n > 13 { // each login takes two requests
 			t.Errorf("%d failed logins in an hour, want 12", n)
 		}
-		proxytest.Must(t, b.Configure(parse(t, "-splitter.source", "/cam=rtsp://admin:new@192.0.2.7/s#probe=describe")))
+		proxytest.Must(t, b.Configure(parse(t, "-source", "/cam=rtsp://admin:new@192.0.2.7/s#probe=describe")))
 		time.Sleep(time.Second)
 		if s := status(b)[0]; s.Trouble != "" {
 			t.Errorf("with the right password: %s", s.Trouble)
@@ -115,7 +115,7 @@ func TestDescribeProbeBacksOffAfterRejectedLogin(t *testing.T) {
 // While pulls keep failing with a wrong password, probes add no failed logins of their own.
 func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, cam := balancer(t, "-splitter.source", "/cam=rtsp://admin:old@192.0.2.7/s"), &fakeCamera{}
+		b, cam := balancer(t, "-source", "/cam=rtsp://admin:old@192.0.2.7/s"), &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
 		proxytest.Background(t, b.Run)
@@ -137,7 +137,7 @@ func TestProbesAddNoLoginsToRejectedPulls(t *testing.T) {
 func newRecorder(t *testing.T, password string) (*Balancer, *fakeCamera) {
 	var args []string
 	for n := range 16 {
-		args = append(args, fmt.Sprintf("-splitter.source=/cam%d=rtsp://admin:%s@192.0.2.7/%d/s", n, password, n))
+		args = append(args, fmt.Sprintf("-source=/cam%d=rtsp://admin:%s@192.0.2.7/%d/s", n, password, n))
 	}
 	b, cam := balancer(t, args...), &fakeCamera{forbidden: "/0/s"}
 	cam.password.Store("right")

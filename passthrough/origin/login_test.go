@@ -92,7 +92,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
 		reg := prometheus.NewPedanticRegistry()
-		b := NewBalancer(parse(t, "-splitter.source", "/cam/7=rtsp://admin:old@192.0.2.7/s"), reg, zap.New(core))
+		b := NewBalancer(parse(t, "-source", "/cam/7=rtsp://admin:old@192.0.2.7/s"), reg, zap.New(core))
 		cam := &fakeCamera{}
 		cam.password.Store("new")
 		b.Dial = cam.dial
@@ -144,7 +144,7 @@ func TestSourceRefusesPassword(t *testing.T) {
 // A wrong path is reported like a wrong password, and a corrected URL is checked by the next probe.
 func TestCorrectedSourceRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := func(url string) Options { return parse(t, "-splitter.source", "/cam/7="+url) }
+		source := func(url string) Options { return parse(t, "-source", "/cam/7="+url) }
 		b := NewBalancer(source("rtsp://admin:new@192.0.2.7/S"), prometheus.NewRegistry(), zap.NewNop())
 		cam := &fakeCamera{}
 		cam.password.Store("new")
@@ -169,7 +169,7 @@ func TestCorrectedSourceRecovers(t *testing.T) {
 func TestOriginDownIsAWarning(t *testing.T) {
 	core, logs := observer.New(zap.InfoLevel)
 	reg := prometheus.NewPedanticRegistry()
-	b := NewBalancer(parse(t, "-origin", "rtsp://u:s3cr@a", "-splitter.source", "/cam=rtsp://b"), reg, zap.New(core))
+	b := NewBalancer(parse(t, "-origin", "rtsp://u:s3cr@a", "-source", "/cam=rtsp://b"), reg, zap.New(core))
 	b.table.setProbing(true)
 	f := func(err error, up float64) {
 		t.Helper()

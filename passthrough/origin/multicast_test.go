@@ -13,9 +13,9 @@ import (
 	"weir/proxy"
 )
 
-// Viewers can request only the multicast groups in -splitter.groups.
+// Viewers can request only the multicast groups in -udpxy.
 func TestGroups(t *testing.T) {
-	b := balancer(t, "-splitter.groups", "239.1.0.0/16, 232.1.1.1#interface=eth1")
+	b := balancer(t, "-udpxy", "239.1.0.0/16, 232.1.1.1#interface=eth1")
 	f := func(path, want string) {
 		t.Helper()
 		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
@@ -41,21 +41,21 @@ func TestGroups(t *testing.T) {
 		proxy.DialRequest{Path: "/udp/239.1.2.3:5004"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 		t.Errorf("a relay gets %v", err)
 	}
-	b = balancer(t, "-splitter.groups", "239.1.0.0/16", "-origin",
+	b = balancer(t, "-udpxy", "239.1.0.0/16", "-origin",
 		"rtsp://127.0.0.1:1,rtsp://127.0.0.1:2,rtsp://127.0.0.1:3")
 	if !b.Others("/cam", "127.0.0.1:1") || b.Others("/udp/239.1.2.3:5004", "239.1.2.3:5004") {
 		t.Error("cameras count as alternatives for a multicast group")
 	}
 	if b = balancer(t); b.Source("/udp/239.1.2.3:5004") {
-		t.Error("a group is accepted without -splitter.groups")
+		t.Error("a group is accepted without -udpxy")
 	}
 }
 
-// A request for a group outside -splitter.groups is logged at most once a minute, for both RTSP and HTTP.
+// A request for a group outside -udpxy is logged at most once a minute, for both RTSP and HTTP.
 func TestHintAtGroups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		core, logs := observer.New(zap.InfoLevel)
-		b := balancerWithLog(t, zap.New(core), "-splitter.groups", "239.1.0.0/16")
+		b := balancerWithLog(t, zap.New(core), "-udpxy", "239.1.0.0/16")
 		f := func(path string, want int) {
 			t.Helper()
 			_, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
@@ -82,9 +82,9 @@ func TestBadGroups(t *testing.T) {
 		"239.1.0.0/16#interface=eth1,239.2.0.0/16", "10.0.0.0/8", "0.0.0.0/0", "224.0.0.0/3", "::/0",
 		"::ffff:239.1.1.1/128", "tv", "239.1.0.0/16#eth1",
 	} {
-		if err := parse(t, "-splitter.groups", bad).Validate(); err == nil ||
+		if err := parse(t, "-udpxy", bad).Validate(); err == nil ||
 			!strings.HasPrefix(err.Error(), "-udpxy") {
-			t.Errorf("-splitter.groups %s: %v", bad, err)
+			t.Errorf("-udpxy %s: %v", bad, err)
 		}
 	}
 }

@@ -33,15 +33,15 @@ func parse(t testing.TB, args ...string) Options {
 
 func TestFlags(t *testing.T) {
 	if o := parse(t); len(o.Origins) != 0 || len(o.Sources) != 0 || o.Timeout != 3*time.Second || o.Balance != "p2c" ||
-		o.Check != 5*time.Second || o.Rise != 2 || o.Fall != 3 || o.SlowStart != 30*time.Second ||
-		o.Resolve != 30*time.Second || o.Host != "origin" {
+		o.HealthInterval != 5*time.Second || o.Rise != 2 || o.Fall != 3 || o.SlowStart != 30*time.Second ||
+		o.DNSInterval != 30*time.Second || o.Host != "origin" {
 		t.Errorf("defaults = %+v", o)
 	} else if err := o.Validate(); err != nil {
 		t.Errorf("defaults do not validate: %v", err)
 	}
-	o := parse(t, "-origin", "rtsp://a", "-origin=http://b/vod", "-splitter.source", "/x=rtsp://c",
+	o := parse(t, "-origin", "rtsp://a", "-origin=http://b/vod", "-source", "/x=rtsp://c",
 		"-origin.timeout", "1s",
-		"-origin.balance", "hash", "-origin.check", "0", "-origin.resolve", "0", "-origin.slow-start", "0",
+		"-origin.balance", "hash", "-origin.health-interval", "0", "-origin.dns-interval", "0", "-origin.slow-start", "0",
 		"-origin.host", "preserve")
 	if err := o.Validate(); err != nil {
 		t.Fatal(err)
@@ -53,16 +53,16 @@ func TestFlags(t *testing.T) {
 }
 
 func TestAlways(t *testing.T) {
-	b := balancer(t, "-splitter.source", "/b=rtsp://a/x#always,max=1", "-splitter.source", "/c=rtsp://a/y",
-		"-splitter.source", "/a=rtsp://a/z#always")
+	b := balancer(t, "-source", "/b=rtsp://a/x#always,max=1", "-source", "/c=rtsp://a/y",
+		"-source", "/a=rtsp://a/z#always")
 	if got := b.Always(); !slices.Equal(got, []string{"/a", "/b"}) {
 		t.Errorf("Always = %q", got)
 	}
 }
 
 func TestValidate(t *testing.T) {
-	aliases := map[string]string{"-splitter.source": "-source", "-origin.check": "-origin.health-interval",
-		"-origin.resolve": "-origin.dns-interval"}
+	aliases := map[string]string{"-source": "-source", "-origin.health-interval": "-origin.health-interval",
+		"-origin.dns-interval": "-origin.dns-interval"}
 	f := func(flag, value, want string) {
 		t.Helper()
 		err := parse(t, flag, value).Validate()
@@ -126,7 +126,7 @@ func TestValidate(t *testing.T) {
 	f("-origin", "https://cam#ca=/no/such/file", "ca: stat /no/such/file: no such file")
 	f("-origin", "https://cam#ca=/dev/zero", "ca: not a file")
 	f("-origin", "rtsp://cam#backup=rtsp://other", "backup: takes no value")
-	f("-splitter.source", "/cam=rtsp://cam#backup", "backup 1: ")
+	f("-source", "/cam=rtsp://cam#backup", "backup 1: ")
 	f("-origin", "https://cam#always", "always: only valid for -source")
 	f("-origin", "rtsp://cam#probe=", "probe: must be one of")
 	f("-origin", "rtsp://cam#probe=ping", "probe: must be one of")
@@ -138,41 +138,41 @@ func TestValidate(t *testing.T) {
 	f("-origin", "http://cam#probe=hls", "probe: hls needs a path")
 	f("-origin", "http://cam#probe=http:/x=99", "probe: the status must be")
 	f("-origin", "http://cam#probe=http:/x=300-200", "probe: the status must be")
-	f("-splitter.source", "/cam", "must be PATH=URL")
-	f("-splitter.source", "=rtsp://cam", "must be PATH=URL")
-	f("-splitter.source", "/cam=cam/stream1", "or http:// for a radio station")
-	f("-splitter.source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
-	f("-splitter.source", "/a/../b=rtsp://cam", "invalid path")
-	f("-splitter.source", "/cam=ftp://cam/x",
+	f("-source", "/cam", "must be PATH=URL")
+	f("-source", "=rtsp://cam", "must be PATH=URL")
+	f("-source", "/cam=cam/stream1", "or http:// for a radio station")
+	f("-source", "/tv=@239.1.1.1:5004", "udp:// or rtp:// is missing before the multicast address")
+	f("-source", "/a/../b=rtsp://cam", "invalid path")
+	f("-source", "/cam=ftp://cam/x",
 		"must begin with one of file:// http:// https:// rtmp:// rtmps:// rtp:// rtsp:// rtsps:// srt:// udp://")
-	f("-splitter.source", "/tv=udp://@239.1.1.1", "needs a port and an optional group")
-	f("-splitter.source", "/tv=udp://@tv.example:5004", "needs a port and an optional group")
-	f("-splitter.source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),
+	f("-source", "/tv=udp://@239.1.1.1", "needs a port and an optional group")
+	f("-source", "/tv=udp://@tv.example:5004", "needs a port and an optional group")
+	f("-source", "/tv="+saved("v=0\nm=video 0 RTP/AVP 96\na=rtpmap:96 H264/90000\n"),
 		"has no port; if the SDP is from an RTSP server")
-	f("-splitter.source", "/tv="+saved("hello"), "no media")
-	f("-splitter.source", "/tv=/dev/null", "not a file")
-	f("-splitter.source", "/tv=file://one.sdp", "must be the absolute path of an SDP file")
-	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#probe=tcp", "probe: this source has no server to probe")
-	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#interface", "interface: must be the name")
-	f("-splitter.source", "/cam=rtsp://cam#interface=eth1", "interface: only for udp://, rtp:// and SDP files")
-	f("-splitter.source", "/cam=rtsp://cam#program=5", "program: not for rtsp://")
-	f("-splitter.source", "/tv=udp://@239.1.1.1:5004#program=x", "program: must be a number from 1 to 65535")
+	f("-source", "/tv="+saved("hello"), "no media")
+	f("-source", "/tv=/dev/null", "not a file")
+	f("-source", "/tv=file://one.sdp", "must be the absolute path of an SDP file")
+	f("-source", "/tv=udp://@239.1.1.1:5004#probe=tcp", "probe: this source has no server to probe")
+	f("-source", "/tv=udp://@239.1.1.1:5004#interface", "interface: must be the name")
+	f("-source", "/cam=rtsp://cam#interface=eth1", "interface: only for udp://, rtp:// and SDP files")
+	f("-source", "/cam=rtsp://cam#program=5", "program: not for rtsp://")
+	f("-source", "/tv=udp://@239.1.1.1:5004#program=x", "program: must be a number from 1 to 65535")
 	f("-origin", "http://cam#program=5", "program: only valid for -source")
-	f("-splitter.source", "/cam=rtsp://u:s3cr@cam/user=a_password=s3cr#x", "x: unknown option")
-	f("-splitter.source", "/cam=rtsp://cam/user=a@s3cr#x", "x: unknown option")
-	f("-splitter.source", "/cam=rtsp://u:s3cr@cam:bad/s3cr", "not a URL")
-	f("-splitter.source", "/cam=rtsp://cam#weight=2", "weight: only valid for -origin")
-	f("-splitter.source", "/cam=rtsp://cam#path=/x", "path: only valid for -origin")
-	f("-splitter.source", "/cam=rtsp://cam#always=yes", "always: takes no value")
+	f("-source", "/cam=rtsp://u:s3cr@cam/user=a_password=s3cr#x", "x: unknown option")
+	f("-source", "/cam=rtsp://cam/user=a@s3cr#x", "x: unknown option")
+	f("-source", "/cam=rtsp://u:s3cr@cam:bad/s3cr", "not a URL")
+	f("-source", "/cam=rtsp://cam#weight=2", "weight: only valid for -origin")
+	f("-source", "/cam=rtsp://cam#path=/x", "path: only valid for -origin")
+	f("-source", "/cam=rtsp://cam#always=yes", "always: takes no value")
 	f("-origin.timeout", "0s", "must be more than 0")
 	f("-origin.timeout", "-1s", "must be more than 0")
 	f("-origin.balance", "random", "must be one of p2c, leastconn, roundrobin, hash")
-	f("-origin.check", "1ms", "must be 0 or at least 10ms")
-	f("-origin.check", "-1s", "must be 0 or")
+	f("-origin.health-interval", "1ms", "must be 0 or at least 10ms")
+	f("-origin.health-interval", "-1s", "must be 0 or")
 	f("-origin.rise", "0", "must be at least 1")
 	f("-origin.fall", "0", "must be at least 1")
 	f("-origin.slow-start", "-1s", "must be 0 or more")
-	f("-origin.resolve", "1ms", "must be 0 or at least")
+	f("-origin.dns-interval", "1ms", "must be 0 or at least")
 	f("-origin.host", "viewer", "must be origin or preserve")
 }
 
@@ -203,8 +203,8 @@ func TestBadCA(t *testing.T) {
 func TestValidateReportsAll(t *testing.T) {
 	err := parse(t,
 		"-origin", "rtsp://a:554", "-origin", "rtsp://u:p@A/", "-origin", "http://a/base", "-origin", "http://a/base/",
-		"-origin", "ftp://b", "-origin", "http://c#weight=x,max=x", "-splitter.source", "/x=rtsp://c",
-		"-splitter.source", "x/=rtsp://d", "-origin.timeout", "0s", "-origin.rise", "0").Validate()
+		"-origin", "ftp://b", "-origin", "http://c#weight=x,max=x", "-source", "/x=rtsp://c",
+		"-source", "x/=rtsp://d", "-origin.timeout", "0s", "-origin.rise", "0").Validate()
 	if err == nil {
 		t.Fatal("accepted")
 	}
@@ -226,7 +226,7 @@ func TestValidateReportsAll(t *testing.T) {
 func TestFlagValueHidesCredentials(t *testing.T) {
 	fs := flag.NewFlagSet("weir", flag.ContinueOnError)
 	Flags(fs)
-	if err := fs.Parse([]string{"-origin", "rtsp://u:s3cr@a/x#header=X-Key: s3cr", "-splitter.source",
+	if err := fs.Parse([]string{"-origin", "rtsp://u:s3cr@a/x#header=X-Key: s3cr", "-source",
 		"/cam=rtsp://u:s3cr@b/s3cr?s3cr"}); err != nil {
 		t.Fatal(err)
 	}
@@ -237,7 +237,7 @@ func TestFlagValueHidesCredentials(t *testing.T) {
 		}
 	}
 	f("origin", "rtsp://a")
-	f("splitter.source", "/cam=rtsp://b")
+	f("source", "/cam=rtsp://b")
 }
 
 func TestNewBalancerWantsValidOptions(t *testing.T) {

@@ -69,7 +69,9 @@ type originState struct {
 	awaitingHeader atomic.Int64
 	meter          atomic.Pointer[outcome.OriginMeter] // see metrics.meterOf
 
-	askedAt, answeredAt moment.Time // see noteAsked and noteAnswer
+	askedAt, answeredAt moment.Time  // see noteAsked and noteAnswer
+	dialing             atomic.Int32 // for sessions and requests
+	sockets             socketList
 
 	checker     health.Probe // used only by the probe goroutine
 	probedUntil moment.Time  // until when a probe delays the new sessions of a source

@@ -256,6 +256,8 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 			if p.protocol == httpProtocol {
 				set.draining = append(set.draining, o)
 			}
+		case q.origin == "" && p.isUnproven(o):
+			set.down = append(set.down, o)
 		case o.isFullFor(&q, now):
 			set.full = set.full || o.isUsable()
 			set.anyFull = true
@@ -273,6 +275,13 @@ func (p *pool) classify(sampled []*origin, q selectionCriteria, now time.Time, s
 		}
 	}
 	return set
+}
+
+// isUnproven reports whether o has failed all its health checks, while another origin is healthy. Without one, a server
+// that starts together with the edge is tried. originTable.mu must be held.
+func (p *pool) isUnproven(o *origin) bool {
+	isHealthy := func(other *origin) bool { return other.isUsable() && !other.health.HasOnlyFailed() }
+	return o.health.HasOnlyFailed() && slices.ContainsFunc(p.origins, isHealthy)
 }
 
 // add appends a usable origin. If its agent reports a session count, that is used as the load, because it includes the

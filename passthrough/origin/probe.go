@@ -18,7 +18,7 @@ import (
 
 // probed returns the origins of s that need health checks.
 func (m *monitor) probed(s *catalog.Entry) []*origin {
-	if m.opts.Check <= 0 || !s.IsProbed() {
+	if m.opts.HealthInterval <= 0 || !s.IsProbed() {
 		return nil
 	}
 	return m.table.originsOf(s)
@@ -40,7 +40,7 @@ func (m *monitor) probeLoop(ctx context.Context, o *origin) {
 		case <-o.wake:
 		case <-time.After(m.table.probeInterval(o)):
 		}
-		if !health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, m.opts.Check))) {
+		if !health.SleepUntil(ctx, began.Add(min(health.MinProbeInterval, m.opts.HealthInterval))) {
 			return
 		}
 	}
@@ -144,7 +144,7 @@ func (r *healthRecorder) recordReachable(o *origin) {
 func (t *originTable) probeInterval(o *origin) time.Duration {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return o.health.NextInterval(t.opts.Check)
+	return o.health.NextInterval(t.opts.HealthInterval)
 }
 
 // probe runs one health check of o and records the result.
@@ -178,7 +178,7 @@ func (m *monitor) probe(ctx context.Context, o *origin) {
 	}
 	isTurnedAway := dialed && protocolOf(o.Entry) == rtmpProtocol && search.OfRTMPHandshake(err) == search.Full
 	if isTurnedAway && o.deliversBeside(nil) {
-		m.recorder.markFull(o, m.opts.Check*6/5) // until the next probe
+		m.recorder.markFull(o, m.opts.HealthInterval*6/5) // until the next probe
 		err = nil
 	}
 	m.recorder.recordProbe(o, err, dialed, time.Since(began))

@@ -19,7 +19,7 @@ type checkerRole uint64
 const (
 	rolePuller  checkerRole = iota // only that edge knows which of the source's URLs delivers
 	roleOwner                      // of the source's path
-	roleStandby                    // the owner may lack the source, or run an older release
+	roleStandby                    // the owner may lack the source
 )
 
 // A checkResult has flags for an origin's health, and sourceLoginResult.status.
@@ -41,7 +41,7 @@ func (b *Balancer) ShareChecks(d proxy.Directory, isPulled func(ctx context.Cont
 	b.monitor.directory, b.monitor.isPulled = d, isPulled
 }
 
-// Yield implements [proxy.UpgradeReleaser]. It leaves the health checks of sources to the new process.
+// Yield leaves the health checks of sources to the new process of an upgrade.
 func (b *Balancer) Yield() { b.monitor.hasYielded.Store(true) }
 
 // A sharedCheck is this edge's part in the health checks of one origin. It belongs to the origin's probeLoop.
@@ -81,7 +81,7 @@ func (c *sharedCheck) follow(ctx context.Context) bool {
 	default:
 		return c.role == roleStandby && time.Now().Before(c.standbyAt)
 	}
-	c.standbyAt = time.Now().Add(2*c.opts.Check + announcementDelay)
+	c.standbyAt = time.Now().Add(2*c.opts.HealthInterval + announcementDelay)
 	c.resign()
 	return true
 }

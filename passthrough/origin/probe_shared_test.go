@@ -54,7 +54,7 @@ func TestOneEdgeChecksASource(t *testing.T) {
 		var isPulled atomic.Bool
 		network, edges, stop := newFakeNetwork(), map[string]*Balancer{}, map[string]func(){}
 		for _, name := range []string{"a", "b", "c"} {
-			b := balancer(t, "-splitter.source", "/cam=rtsp://"+addr+"/s#probe=tcp")
+			b := balancer(t, "-source", "/cam=rtsp://"+addr+"/s#probe=tcp")
 			b.Dial = network.dial
 			b.ShareChecks(testDirectory{name: name, announced: &announced},
 				func(context.Context, string) bool { return isPulled.Load() })

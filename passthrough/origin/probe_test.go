@@ -123,7 +123,7 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 		n.gaps("a:80")
 		time.Sleep(time.Second)
 		wantGaps(t, "down", n.gaps("a:80"), 100*time.Millisecond)
-	}, "-origin", "http://a", "-origin.check", "100ms")
+	}, "-origin", "http://a", "-origin.health-interval", "100ms")
 	withFakeClock(t, func(t *testing.T, b *Balancer, n *fakeNetwork) {
 		n.kill("a:80", true)
 		time.Sleep(2 * time.Second)
@@ -134,7 +134,7 @@ func TestQuickCheckIsNeverSlower(t *testing.T) {
 				t.Errorf("%v between two probes, want %v", g, health.MinProbeInterval)
 			}
 		}
-	}, "-origin", "http://a", "-origin.check", "500ms")
+	}, "-origin", "http://a", "-origin.health-interval", "500ms")
 }
 
 // A failed dial marks the origin down and triggers a probe at once. Viewers avoid the origin until -origin.rise probes
@@ -182,7 +182,7 @@ func TestProbesAreBounded(t *testing.T) {
 		if got := status(b)[0].Probes; got > 8 {
 			t.Errorf("%d probes within a second, want at most one each 200 ms", got)
 		}
-	}, "-splitter.source", "/cam=rtsp://a#probe=tcp")
+	}, "-source", "/cam=rtsp://a#probe=tcp")
 }
 
 func TestEjectionEnds(t *testing.T) {
@@ -264,7 +264,7 @@ func TestCheckOff(t *testing.T) {
 		if s := status(b)[0]; s.State != "up" {
 			t.Errorf("5 s later: %+v", s)
 		}
-	}, "-origin", "http://a", "-origin", "http://b", "-origin.check", "0")
+	}, "-origin", "http://a", "-origin", "http://b", "-origin.health-interval", "0")
 }
 
 // With probe=off, a camera that accepts only one connection is never dialed by probes.
@@ -280,14 +280,14 @@ func TestProbeOff(t *testing.T) {
 		if s := status(b)[0]; s.State != "ejected" {
 			t.Errorf("after a dial that failed: %+v, want a timed ejection", s)
 		}
-	}, "-splitter.source", "/cam=rtsp://a#probe=off,max=1")
+	}, "-source", "/cam=rtsp://a#probe=off,max=1")
 }
 
 // Whichever of a session and a probe starts first, they are never at a camera together.
 func TestSessionAndProbeTakeTurns(t *testing.T) {
 	f := func(sessionDelay, probeDelay time.Duration) {
 		synctest.Test(t, func(t *testing.T) {
-			b, camera := balancer(t, "-splitter.source", "/cam=rtsp://192.0.2.7/s#probe=tcp"), &singleClientCamera{t: t}
+			b, camera := balancer(t, "-source", "/cam=rtsp://192.0.2.7/s#probe=tcp"), &singleClientCamera{t: t}
 			b.Dial = camera.dial
 			proxytest.Background(t, func(ctx context.Context) error {
 				time.Sleep(probeDelay)
@@ -308,7 +308,7 @@ func TestSessionAndProbeTakeTurns(t *testing.T) {
 
 func TestStalledProbeDelaysSessionBriefly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, n := balancer(t, "-splitter.source", "/cam=rtsp://192.0.2.7/s"), newFakeNetwork()
+		b, n := balancer(t, "-source", "/cam=rtsp://192.0.2.7/s"), newFakeNetwork()
 		var isProbed atomic.Bool
 		b.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 			if isProbed.Swap(true) {
@@ -354,7 +354,7 @@ func TestOriginDiesAndComesBack(t *testing.T) {
 	first := edgetest.Origin(t, origintest.Options{})
 	second := edgetest.Origin(t, origintest.Options{})
 	b := balancer(t, "-origin", first.URL()+"#probe=describe:/live/clock", "-origin", second.URL(),
-		"-origin.check", "50ms")
+		"-origin.health-interval", "50ms")
 	proxytest.Background(t, b.Run)
 	state := func(i int, want string) {
 		t.Helper()
@@ -403,8 +403,8 @@ func TestProbeURL(t *testing.T) {
 			t.Errorf("%s %s: probed at %s, want %s", flag, value, got, want)
 		}
 	}
-	f("-splitter.source", "/cam=rtsp://u:p@cam/x%2Fy?z=1#probe=describe", "rtsp://cam/x%2Fy?z=1")
-	f("-splitter.source", "/cam=rtsp://u:p@cam/x%2Fy?z=1#probe=describe:/status", "rtsp://cam/status")
+	f("-source", "/cam=rtsp://u:p@cam/x%2Fy?z=1#probe=describe", "rtsp://cam/x%2Fy?z=1")
+	f("-source", "/cam=rtsp://u:p@cam/x%2Fy?z=1#probe=describe:/status", "rtsp://cam/status")
 	f("-origin", "rtsp://u:p@cam/base/#probe=describe:/a b", "rtsp://cam/base/a%20b")
 	f("-origin", "http://cdn/base#probe=hls:/x.m3u8?y=1", "http://cdn/base/x.m3u8?y=1")
 	f("-origin", "http://cdn#probe=http:/", "http://cdn/")
@@ -452,7 +452,7 @@ func TestDeliveringSourceIsNotProbed(t *testing.T) {
 		if state := status(b)[0].State; state != "down" {
 			t.Errorf("with a silent session: state %s, want down", state)
 		}
-	}, "-splitter.source", "/cam=rtsp://192.0.2.7/s")
+	}, "-source", "/cam=rtsp://192.0.2.7/s")
 }
 
 // While one URL of a source delivers, its other URLs at the same server are not probed. Those elsewhere are.
@@ -472,5 +472,5 @@ func TestServerOfDeliveringBackupIsNotProbed(t *testing.T) {
 		if atSame, atOther := len(n.gaps(same)), len(n.gaps(other)); atSame != 0 || atOther == 0 {
 			t.Errorf("%d probes at the same server and %d at the other", atSame, atOther)
 		}
-	}, "-splitter.source", "/cam=rtsp://192.0.2.7/main#backup=rtsp://192.0.2.7/sub,backup=rtsp://192.0.2.8/main")
+	}, "-source", "/cam=rtsp://192.0.2.7/main#backup=rtsp://192.0.2.7/sub,backup=rtsp://192.0.2.8/main")
 }

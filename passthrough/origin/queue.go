@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/search"
-	"weir/proxy/traffic/uplink"
 )
 
 const (
@@ -29,11 +29,13 @@ type queuedRequest struct {
 }
 
 // candidatesFor is originTable.candidates, but lets the read of a playing viewer wait for an origin at its max.
-func (hr *httpRouter) candidatesFor(req *http.Request, q selectionCriteria) ([]*origin, error) {
+func (hr *httpRouter) candidatesFor(
+	req *http.Request, opts proxy.FetchOptions, q selectionCriteria,
+) ([]*origin, error) {
 	if !isGetOrHead(req) || !hr.table.hasMax(q) {
 		return hr.table.candidates(q)
 	}
-	since, isPlaying := hr.playingSince(req)
+	since, isPlaying := hr.playingSince(req, opts)
 	if !isPlaying {
 		q.isNewcomer = true
 		return hr.table.candidates(q)
@@ -58,18 +60,23 @@ func (hr *httpRouter) candidatesFor(req *http.Request, q selectionCriteria) ([]*
 	}
 }
 
+// leavesHeadroom reports whether a request is a prefetch, or repeats one that is still open.
+func leavesHeadroom(opts proxy.FetchOptions) bool {
+	d := opts.Demand
+	return (d.IsBackground() && d.IsPrefetch) || opts.Attempts.IsRepeat()
+}
+
 // playingSince returns the rank of req in a queue. isPlaying is false for a new viewer and for a prefetch.
-func (hr *httpRouter) playingSince(req *http.Request) (since time.Time, isPlaying bool) {
-	ctx := req.Context()
-	if uplink.DemandOf(ctx).IsBackground() {
+func (hr *httpRouter) playingSince(req *http.Request, opts proxy.FetchOptions) (since time.Time, isPlaying bool) {
+	if opts.Demand.IsBackground() || leavesHeadroom(opts) {
 		return time.Time{}, false
 	}
 	// All viewers of a live stream share a fill, whichever has started it, and they have the shortest buffers.
-	isFill := search.AttemptsOf(ctx) != nil
+	isFill := opts.Attempts != nil
 	if isFill && hr.uplink.Streams.Lookup(req.URL.Path).IsLive {
 		return time.Time{}, true
 	}
-	return outcome.TraceOf(ctx).PlayingSince()
+	return outcome.TraceOf(req.Context()).PlayingSince()
 }
 
 func (t *originTable) hasMax(q selectionCriteria) bool {

@@ -18,7 +18,8 @@ import (
 type queueTest struct {
 	*testing.T
 	sync.WaitGroup
-	b *Balancer
+	b    *Balancer
+	opts proxy.FetchOptions // of the next requests
 }
 
 func testQueue(t *testing.T, name string, run func(*queueTest), origins ...string) {
@@ -64,9 +65,10 @@ func (q *queueTest) viewer(played time.Duration) context.Context {
 
 // start begins a request, which must end after the given milliseconds.
 func (q *queueTest) start(ctx context.Context, target string, wantServed bool, millis int64) {
+	opts := q.opts
 	q.Go(func() {
 		began := time.Now()
-		res, err := q.b.RoundTrip(newRequest(q.T, "GET", target, nil).WithContext(ctx))
+		res, err := q.b.Fetch(newRequest(q.T, "GET", target, nil).WithContext(ctx), opts)
 		if err == nil {
 			res.Body.Close()
 		}
@@ -85,7 +87,9 @@ func TestOriginQueue(t *testing.T) {
 		q.start(q.viewer(0), "/a.ts?100ms", true, 100)
 		q.start(q.viewer(time.Minute), "/b.ts?100ms", true, 400)
 		q.start(q.viewer(time.Hour), "/c.ts?100ms", true, 300)
-		q.start(search.WithAttempts(q.viewer(0), new(search.Attempts)), "/live/1.ts?100ms", true, 200)
+		q.opts.Attempts = new(search.Attempts) // a fill
+		q.start(q.viewer(0), "/live/1.ts?100ms", true, 200)
+		q.opts.Attempts = nil
 		q.start(q.viewer(0), "/d.ts", false, 0)
 	}, limited)
 	testQueue(t, "a queue that persists refuses newcomers", func(q *queueTest) {

@@ -9,7 +9,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/optional"
 )
 
 // An edge that gets nothing from the origins of a pool, while another edge does, is cut off from that pool. The edges
@@ -105,7 +104,7 @@ func (j *reachJudge) run(ctx context.Context, pool poolKey) {
 		origins := j.table.judgedOrigins(pool)
 		since := origins.silentSince()
 		isSilent := !since.IsZero() && time.Since(since) >= silenceDelay && !origins.hasMedia()
-		if isSilent && !j.check(ctx, origins, quickCheck) {
+		if isSilent && !j.checkOwn(ctx, origins, quickCheck) {
 			j.judge(ctx, pool, since)
 		}
 	}
@@ -126,7 +125,7 @@ func (j *reachJudge) judge(ctx context.Context, pool poolKey, since time.Time) {
 			rank &^= cutOffBit
 		}
 		awaitsVerdict := isWitnessed && rank&cutOffBit == 0
-		if awaitsVerdict && !j.isStarved() && !j.check(ctx, origins, finalCheck) && !j.isStarved() {
+		if awaitsVerdict && !j.isStarved() && !j.checkOwn(ctx, origins, finalCheck) && !j.isStarved() {
 			rank |= cutOffBit
 		}
 	}
@@ -176,7 +175,7 @@ func (j *reachJudge) testify(
 		return nil
 	}
 	origins, current := j.table.judgedOrigins(pool), map[string]testimony{}
-	check := sync.OnceValue(func() bool { return j.check(ctx, origins, witnessCheck) })
+	check := sync.OnceValue(func() bool { return j.checkAsWitness(ctx, origins) })
 	for _, h := range silent {
 		rank, t := silenceRank(h.Rank), previous[h.Edge]
 		if t.rank != rank {
@@ -198,10 +197,8 @@ func (j *reachJudge) testify(
 	return current
 }
 
-var _ optional.ReachJudge = (*Balancer)(nil)
-
-// StandIns implements [optional.ReachJudge].
-func (b *Balancer) StandIns(r optional.Route) []string {
+// StandIns implements [proxy.ReachJudge].
+func (b *Balancer) StandIns(r proxy.OriginRoute) []string {
 	j := b.reach
 	if j.directory == nil {
 		return nil
@@ -218,8 +215,8 @@ func (b *Balancer) StandIns(r optional.Route) []string {
 	return j.witnesses(pool, r.Edge, silenceRank(silent[i].Rank))
 }
 
-// UntilCutOff implements [optional.ReachJudge].
-func (b *Balancer) UntilCutOff(ctx context.Context, r optional.Route) (_ context.Context, stop func() bool) {
+// UntilCutOff implements [proxy.ReachJudge].
+func (b *Balancer) UntilCutOff(ctx context.Context, r proxy.OriginRoute) (_ context.Context, stop func() bool) {
 	ctx, cancel := context.WithCancel(ctx)
 	var mu sync.Mutex
 	var timer *time.Timer
@@ -248,8 +245,9 @@ func (b *Balancer) UntilCutOff(ctx context.Context, r optional.Route) (_ context
 	}
 }
 
-// Alerts reports the pools from which this edge is cut off.
-func (b *Balancer) Alerts() (all []alert.Alert) {
+// Alerts reports origins that number a stream differently, and the pools from which this edge is cut off.
+func (b *Balancer) Alerts() []alert.Alert {
+	all := b.router.streams.Alerts()
 	for _, pool := range b.table.judgedPools() {
 		rank := b.reach.ownRank(silenceKey(pool.id))
 		if rank&cutOffBit != 0 && b.reach.isAcknowledged(pool.id, rank) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"weir/passthrough/health"
+	"weir/proxy"
 	"weir/proxy/config/pathrule"
-	"weir/proxy/optional"
 )
 
 // This file finds out whether the origins of a pool answer this edge; see reach.go.
@@ -51,7 +51,7 @@ func (t *originTable) judgedPools() (all []poolKey) {
 }
 
 // poolOfRoute returns the id of the pool that serves a route, or "" for a source or a path without origins.
-func (t *originTable) poolOfRoute(r optional.Route) string {
+func (t *originTable) poolOfRoute(r proxy.OriginRoute) string {
 	proto := anyLive
 	if r.IsHTTP {
 		proto = httpProtocol
@@ -122,8 +122,25 @@ const (
 	checkRoundTrips = 4
 )
 
+// A reachProbe returns nil if an origin answers.
+type reachProbe func(context.Context) error
+
+// checkOwn reports whether this edge reaches the origins, with a new connection or with one that it has.
+func (j *reachJudge) checkOwn(ctx context.Context, all poolOrigins, limit checkLimit) bool {
+	return all.check(ctx, func(o *origin) []reachProbe { return j.ownProbes(o, limit) })
+}
+
+// checkAsWitness accepts only a new connection, which a stand-in needs.
+func (j *reachJudge) checkAsWitness(ctx context.Context, all poolOrigins) bool {
+	return all.check(ctx, func(o *origin) []reachProbe { return j.dialProbes(o, witnessCheck) })
+}
+
+func (j *reachJudge) dialProbes(o *origin, limit checkLimit) []reachProbe {
+	return []reachProbe{func(ctx context.Context) error { return j.checkOrigin(ctx, o, limit) }}
+}
+
 // check reports whether one of the origins that have answered most recently does so now.
-func (j *reachJudge) check(ctx context.Context, all poolOrigins, limit checkLimit) bool {
+func (all poolOrigins) check(ctx context.Context, probesOf func(*origin) []reachProbe) bool {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	recent := slices.SortedFunc(slices.Values(all), func(a, b *origin) int {
@@ -132,13 +149,15 @@ func (j *reachJudge) check(ctx context.Context, all poolOrigins, limit checkLimi
 	var checks sync.WaitGroup
 	var hasAnswer atomic.Bool
 	for _, o := range recent[:min(len(recent), maxChecked)] {
-		checks.Go(func() {
-			if j.checkOrigin(ctx, o, limit) == nil {
-				o.noteAnswer()
-				hasAnswer.Store(true)
-				cancel()
-			}
-		})
+		for _, probe := range probesOf(o) {
+			checks.Go(func() {
+				if probe(ctx) == nil {
+					o.noteAnswer()
+					hasAnswer.Store(true)
+					cancel()
+				}
+			})
+		}
 	}
 	checks.Wait()
 	return hasAnswer.Load()
@@ -146,9 +165,7 @@ func (j *reachJudge) check(ctx context.Context, all poolOrigins, limit checkLimi
 
 // checkOrigin connects to o, and sends OPTIONS if that speaks RTSP. It sends no request that could start a stream.
 func (j *reachJudge) checkOrigin(ctx context.Context, o *origin, limit checkLimit) error {
-	o.mu.Lock()
-	distance := checkRoundTrips * o.connectTime
-	o.mu.Unlock()
+	distance := o.distance()
 	ctx, cancel := context.WithTimeout(ctx, limit.total+distance)
 	defer cancel()
 	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {

@@ -12,6 +12,7 @@ import (
 
 	"weir/passthrough"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/builtin"
 )
 
 // httpEdge starts an HTTP server that relays requests through b.
@@ -19,7 +20,8 @@ func httpEdge(t testing.TB, b *Balancer, gate *proxytest.FakeAdmitter) *httptest
 	t.Helper()
 	env := proxytest.Env(t)
 	env.Upstream, env.Gate = b, gate
-	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, WriteTimeout: proxytest.Timeout},
+		builtin.Env{Env: env, Origins: b, Uplink: b.Uplink()})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -74,20 +74,20 @@ func TestConfigureLastOrigin(t *testing.T) {
 func TestConfigureSources(t *testing.T) {
 	door, _ := proxytest.Listen(t, "127.0.0.1")
 	gate, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+door)
+	b := balancer(t, "-origin=rtsp://"+gate, "-source=/door=rtsp://"+door)
 	l := dial(t, b, proxy.DialRequest{Path: "/door"})
 	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate)))
 	if advanceHandover(b, time.Minute); b.Source("/door") || isLeaving(l) {
 		t.Error("a removed source is there, or its session is to go to an origin that may have another stream")
 	}
-	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate, "-splitter.source=/door=rtsp://"+gate+"#always")))
+	proxytest.Must(t, b.Configure(parse(t, "-origin=rtsp://"+gate, "-source=/door=rtsp://"+gate+"#always")))
 	if got := dial(t, b, proxy.DialRequest{Path: "/door"}).Origin; got != gate || len(b.Always()) != 1 {
 		t.Errorf("the source is %s, always: %v", got, b.Always())
 	}
 	if advanceHandover(b, time.Minute); !isLeaving(l) {
 		t.Error("the session of a replaced source stays")
 	}
-	if err := b.Configure(parse(t, "-splitter.source=/door=ftp://"+gate)); err == nil || !b.Source("/door") {
+	if err := b.Configure(parse(t, "-source=/door=ftp://"+gate)); err == nil || !b.Source("/door") {
 		t.Errorf("a mistake changes the sources: %v", err)
 	}
 }
@@ -95,7 +95,7 @@ func TestConfigureSources(t *testing.T) {
 func BenchmarkConfigure(b *testing.B) {
 	sources := func(n int) (args []string) {
 		for i := range n {
-			args = append(args, fmt.Sprintf("-splitter.source=/cam/%d=rtsp://10.0.%d.%d/stream", i, i/250, i%250+1))
+			args = append(args, fmt.Sprintf("-source=/cam/%d=rtsp://10.0.%d.%d/stream", i, i/250, i%250+1))
 		}
 		return args
 	}
@@ -114,7 +114,7 @@ func TestConfigureDoesNotRereadUnchangedOrigins(t *testing.T) {
 	defer server.Close()
 	ca := proxytest.File(t, "ca", pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}))
 	origin := "-origin=" + server.URL + "#ca=" + ca
-	b, next := balancer(t, origin), parse(t, origin, "-splitter.source=/cam=rtsp://127.0.0.1:1")
+	b, next := balancer(t, origin), parse(t, origin, "-source=/cam=rtsp://127.0.0.1:1")
 	proxytest.Must(t, os.Remove(ca))
 	if err := b.Configure(next); err != nil || len(status(b)) != 2 {
 		t.Errorf("%v, with the origins %+v", err, status(b))

@@ -80,16 +80,16 @@ func (t *originTable) lookupRequests(s *catalog.Entry) (_ <-chan struct{}, stop 
 // waitForLookup waits until the next lookup is due: after -origin.dns-interval, or on request, but then no sooner
 // than after delay. It returns the delay for the next call.
 func (m *monitor) waitForLookup(ctx context.Context, requests <-chan struct{}, delay time.Duration) time.Duration {
-	if m.opts.Resolve == 0 {
+	if m.opts.DNSInterval == 0 {
 		<-ctx.Done()
 		return delay
 	}
-	earliest := time.Now().Add(min(delay, m.opts.Resolve))
+	earliest := time.Now().Add(min(delay, m.opts.DNSInterval))
 	select {
 	case <-requests:
 		health.SleepUntil(ctx, earliest)
 		return min(2*delay, maxLookupDelay)
-	case <-time.After(m.opts.Resolve):
+	case <-time.After(m.opts.DNSInterval):
 	case <-ctx.Done():
 	}
 	return minLookupDelay

@@ -12,6 +12,7 @@ import (
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/front"
 	"weir/proxy/server/origintest"
+	"weir/proxy/traffic/builtin"
 )
 
 // The new address has the origin name of the old one, which a failover would otherwise avoid.
@@ -22,13 +23,14 @@ func TestRelayedSessionFollowsDNS(t *testing.T) {
 	second := edgetest.Origin(t, origintest.Options{Addr: two + ":" + port})
 	dns := &fakeResolver{}
 	dns.set("pod", one)
-	b := balancer(t, "-origin=rtsp://pod:"+port, "-origin.resolve=10ms", "-origin.handover=1ms")
+	b := balancer(t, "-origin=rtsp://pod:"+port, "-origin.dns-interval=10ms", "-origin.handover=1ms")
 	b.monitor.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
 	proxytest.WaitFor(t, "the first lookup", func() bool { return b.table.all()[0].addr == one+":"+port })
 	env := proxytest.Env(t)
 	env.Upstream = b
-	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, Lag: proxytest.Timeout}, env)
+	r, err := passthrough.New(passthrough.Options{Timeout: proxytest.Timeout, WriteTimeout: proxytest.Timeout},
+		builtin.Env{Env: env, Origins: b, Uplink: b.Uplink()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, r.Run)
 	edge, _ := edgetest.Front(t, front.Options{}, r, proxy.Open)

@@ -58,7 +58,7 @@ func origins(b *Balancer) string {
 
 func TestNamesAreFollowed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-splitter.source",
+		b, dns, n := balancer(t, "-origin", "http://cdn/base", "-origin", "http://10.9.9.9:81", "-source",
 			"/cam=rtsp://camera/x"), &fakeResolver{}, newFakeNetwork()
 		b.monitor.lookup, b.Dial = dns.lookup, n.dial
 		dns.set("cdn", "10.0.0.2", "10.0.0.1", "::ffff:10.0.0.1", "2001:db8::1")
@@ -153,7 +153,7 @@ func TestTwoRecords(t *testing.T) {
 
 	dns := &fakeResolver{}
 	dns.set("pair.example", one, two)
-	b := balancer(t, roundRobinFlag, "-origin.resolve", "10ms", "-origin.check", "0", "-origin",
+	b := balancer(t, roundRobinFlag, "-origin.dns-interval", "10ms", "-origin.health-interval", "0", "-origin",
 		"rtsp://pair.example:"+port+"/live")
 	b.monitor.lookup = dns.lookup
 	proxytest.Background(t, b.Run)
@@ -213,7 +213,7 @@ func TestSystemResolver(t *testing.T) {
 	if _, err := net.LookupHost("localhost"); err != nil {
 		t.Skipf("no localhost here: %v", err)
 	}
-	b := balancer(t, "-origin", "rtsp://localhost:"+port, "-origin.check", "0")
+	b := balancer(t, "-origin", "rtsp://localhost:"+port, "-origin.health-interval", "0")
 	proxytest.Background(t, b.Run)
 	proxytest.WaitFor(t, "localhost is found", func() bool { return b.table.all()[0].addr != "localhost:"+port })
 	if got := dial(t, b, proxy.DialRequest{Path: "/"}).RemoteAddr().String(); got != addr {
@@ -241,7 +241,7 @@ func TestFailedDialCausesLookup(t *testing.T) {
 			n.kill("10.0.0.1:554", true)
 			dialFor := func(d time.Duration) {
 				for end := time.Now().Add(d); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-					if b.opts.Check == 0 {
+					if b.opts.HealthInterval == 0 {
 						b.dialer.connect(t.Context(), b.table.all()[0]) //nolint:errcheck // it is meant to fail
 					}
 				}
@@ -256,9 +256,9 @@ func TestFailedDialCausesLookup(t *testing.T) {
 		}, args...)
 	}
 	f("10.0.0.2:554", "-origin=rtsp://pod#probe=tcp")
-	f("10.0.0.2:554", "-origin=rtsp://pod", "-origin.check=0")
-	f("10.0.0.2:554", "-splitter.source=/cam=rtsp://pod/cam#probe=tcp")
-	f("10.0.0.1:554", "-origin=rtsp://pod#probe=tcp", "-origin.resolve=0")
+	f("10.0.0.2:554", "-origin=rtsp://pod", "-origin.health-interval=0")
+	f("10.0.0.2:554", "-source=/cam=rtsp://pod/cam#probe=tcp")
+	f("10.0.0.1:554", "-origin=rtsp://pod#probe=tcp", "-origin.dns-interval=0")
 }
 
 // fakeLink registers a link to o that has no connection.
@@ -287,8 +287,8 @@ func TestSessionsLeaveAddressThatLeftDNS(t *testing.T) {
 		}, origin)
 	}
 	f("-origin=rtsp://pod#probe=tcp", true)
-	f("-splitter.source=/cam=rtsp://pod/cam#probe=tcp", true)
-	f("-splitter.source=/cam=http://pod/index.m3u8", false)
+	f("-source=/cam=rtsp://pod/cam#probe=tcp", true)
+	f("-source=/cam=http://pod/index.m3u8", false)
 }
 
 func TestFamilyWithoutARouteIsLeftOut(t *testing.T) {
@@ -323,7 +323,7 @@ func TestDrainOfNameCoversLaterAddresses(t *testing.T) {
 		f("draining,draining", "10.0.0.2", "10.0.0.3")
 
 		drains := b.Drains()
-		b = balancer(t, "-origin.check=0", "-origin", "http://pod") // an upgrade
+		b = balancer(t, "-origin.health-interval=0", "-origin", "http://pod") // an upgrade
 		b.monitor.lookup = dns.lookup
 		b.RestoreDrains(drains)
 		proxytest.Background(t, b.Run)

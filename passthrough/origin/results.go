@@ -35,12 +35,5 @@ func (m *metrics) countResponse(o *origin, out *http.Request, res *http.Response
 	}
 }
 
-var _ outcome.MeteredUpstream = (*Balancer)(nil)
-
-// OriginMetrics implements [outcome.MeteredUpstream].
+// OriginMetrics returns the metrics of responses, for code that has origins of its own.
 func (b *Balancer) OriginMetrics() *outcome.OriginMetrics { return b.recorder.metrics.results }
-
-var _ outcome.MeteredConn = (*originConn)(nil)
-
-// Meter implements [outcome.MeteredConn].
-func (c *originConn) Meter() *outcome.OriginMeter { return c.meter }

@@ -33,7 +33,7 @@ func listenUpTo(t *testing.T, limit int32) string {
 }
 
 func TestRTMPOriginIsFullWhileItServesSessions(t *testing.T) {
-	b := balancer(t, "-origin", "rtmp://"+listenUpTo(t, 1), "-origin.fall=1", "-origin.check=1h")
+	b := balancer(t, "-origin", "rtmp://"+listenUpTo(t, 1), "-origin.fall=1", "-origin.health-interval=1h")
 	encoder := dial(t, b, proxy.DialRequest{Path: "/live/key", Publish: true})
 	encoder.ObserveMedia(time.Now().Add(time.Hour))
 	b.monitor.probe(t.Context(), b.table.all()[0])

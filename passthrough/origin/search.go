@@ -35,8 +35,6 @@ func (t *originTable) searchFor(q selectionCriteria) *search.Search {
 	return t.newSearch(p, search.Resource{Kind: search.Stream, Path: q.path})
 }
 
-var _ search.RTMPPools = (*Balancer)(nil)
-
 // PullsOverRTMP implements [search.RTMPPools].
 func (b *Balancer) PullsOverRTMP(path string) bool {
 	b.table.mu.Lock()
@@ -124,7 +122,7 @@ func (s *searchPool) Candidates() (all []search.Candidate) {
 	for _, o := range slices.Concat(s.best, rest) {
 		// HTTP requests of existing viewers cannot be distinguished from new ones.
 		isDrained := o.agent.isDraining() && p.protocol != httpProtocol
-		if !isDrained && !slices.Contains(s.q.avoid, o.name) {
+		if !isDrained && !p.isUnproven(o) && !slices.Contains(s.q.avoid, o.name) {
 			all = append(all, search.Candidate{Name: o.name, Tier: t.tierOf(o, now), Service: o.service()})
 		}
 	}

@@ -16,7 +16,7 @@ import (
 func TestPassiveSource(t *testing.T) {
 	f := func(source, name, url string) {
 		t.Helper()
-		b := balancer(t, "-splitter.source", "/tv="+source)
+		b := balancer(t, "-source", "/tv="+source)
 		if _, err := b.DialRTSP(t.Context(),
 			proxy.DialRequest{Path: "/tv"}); proxy.Refused(err).Reason != proxy.NeedsSplitter {
 			t.Errorf("%s: %v for an RTSP-only caller, want %s", source, err, proxy.NeedsSplitter)
@@ -52,8 +52,8 @@ func TestPassiveSource(t *testing.T) {
 }
 
 func TestNonRelayableSources(t *testing.T) {
-	o := parse(t, "-splitter.source", "/cam=rtsp://cam", "-splitter.source", "/tv=udp://@239.1.1.1:5004",
-		"-splitter.source", "/web=http://tv/one.ts")
+	o := parse(t, "-source", "/cam=rtsp://cam", "-source", "/tv=udp://@239.1.1.1:5004",
+		"-source", "/web=http://tv/one.ts")
 	if got := o.NonRelayableSources(); !slices.Equal(got, []string{"/tv", "/web"}) {
 		t.Errorf("OnlySplit = %q", got)
 	}
@@ -61,7 +61,7 @@ func TestNonRelayableSources(t *testing.T) {
 
 func TestBackupsAreDialedInOrder(t *testing.T) {
 	camera, _ := proxytest.Listen(t, "127.0.0.1")
-	b := balancer(t, "-splitter.source", "/cam="+source.Config{
+	b := balancer(t, "-source", "/cam="+source.Config{
 		Endpoint: source.Endpoint{URL: "rtsp://" + proxytest.ClosedAddr(t)},
 		Backups:  []source.Endpoint{{URL: "udp://@:5004"}, {URL: "rtsp://" + camera, Transport: "udp"}},
 	}.Target())
@@ -79,4 +79,30 @@ func TestBackupsAreDialedInOrder(t *testing.T) {
 	}
 	f(proxy.DialRequest{}, "(backup 2)", "udp") // the relay needs RTSP
 	f(proxy.DialRequest{AnySource: true, Origin: camera + " (backup 2)"}, "(backup 2)", "udp")
+}
+
+func TestExclusiveSources(t *testing.T) {
+	addr, _ := proxytest.Listen(t, "127.0.0.1")
+	url := "rtsp://" + addr
+	b := balancer(t, "-source", "/plain="+url+"/a", "-source", "/roomy="+url+"/b#max=2", "-source",
+		"/max="+url+"/c#max=1", "-source", "/unprobed="+url+"/d#probe=off", "-source", "/udp=udp://@:5000",
+		"-source", "/srt=srt://"+addr)
+	b.SetListedSources(map[string]string{"/listed": "udp://@:5002"})
+	check := func(path string, want bool) {
+		t.Helper()
+		l, err := b.DialRTSP(t.Context(), proxy.DialRequest{Path: path, AnySource: true})
+		proxytest.Must(t, err)
+		t.Cleanup(func() { l.Close() })
+		if l.IsExclusive() != want {
+			t.Errorf("%s is exclusive: %v", path, !want)
+		}
+	}
+	check("/plain", false)
+	check("/udp", false)
+	check("/roomy", false)
+	check("/roomy", true) // with its second session
+	check("/max", true)
+	check("/unprobed", true)
+	check("/srt", true)
+	check("/listed", true)
 }

@@ -42,6 +42,9 @@ type OriginStatus struct {
 
 	InMaintenance bool `json:"-"` // it is drained, and other origins serve its paths
 
+	DrainedBy   []string `json:"-"` // operator, agent or both
+	IsAgentLost bool     `json:"-"` // unlike Word, also during a drain
+
 	Discovered bool     `json:"discovered,omitempty"` // reported by an agent rather than configured
 	Agent      string   `json:"agent,omitempty"`
 	Word       string   `json:"word,omitempty"`    // state according to the agent: ready, draining, unwell or silent
@@ -94,22 +97,9 @@ func (b *Balancer) statusWithStreams(o *origin, active map[string][]string) Orig
 	return s
 }
 
-// SourceStatus returns the status of the origins of the source at path.
-func (b *Balancer) SourceStatus(path string) (all []OriginStatus) {
-	b.table.mu.Lock()
-	entries := b.table.entriesOf(path)
-	b.table.mu.Unlock()
-	for _, s := range entries {
-		for _, o := range b.table.originsOf(s) {
-			all = append(all, b.status(o))
-		}
-	}
-	return all
-}
-
 func (b *Balancer) status(o *origin) OriginStatus {
 	probe := o.Entry.Probe.Kind
-	if b.opts.Check == 0 {
+	if b.opts.HealthInterval == 0 {
 		probe = "off"
 	}
 	b.table.mu.Lock()

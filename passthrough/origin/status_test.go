@@ -22,7 +22,7 @@ import (
 func TestFailIsRemembered(t *testing.T) {
 	addr, _ := proxytest.Listen(t, "127.0.0.1")
 	core, logs := observer.New(zap.DebugLevel)
-	b := balancerWithLog(t, zap.New(core), "-splitter.source",
+	b := balancerWithLog(t, zap.New(core), "-source",
 		"/cam=rtsp://admin:s3%2Fcr@"+addr+"/user=a_password=s3cr?key=s3cr")
 	l := dial(t, b, proxy.DialRequest{Path: "/cam"})
 	for range 2 * health.MaxFailures {
@@ -122,11 +122,11 @@ func TestReady(t *testing.T) {
 	if err := balancer(t).Usable(); err == nil || errors.As(err, &degraded) {
 		t.Errorf("usable without an origin: %v, want a plain error", err)
 	}
-	if err := balancer(t, "-splitter.source", "/cam=rtsp://c").Usable(); err != nil {
+	if err := balancer(t, "-source", "/cam=rtsp://c").Usable(); err != nil {
 		t.Errorf("usable with a source only: %v", err)
 	}
 	b := balancer(t, "-origin", "rtsp://u:s3cr@a", "-origin", "rtsp://b", "-origin", "http://w#path=/vod",
-		"-splitter.source", "/cam=rtsp://c")
+		"-source", "/cam=rtsp://c")
 	b.Dial = func(_ context.Context, _, addr string) (net.Conn, error) {
 		return nil, errors.New("no route as s3cr to " + addr)
 	}
@@ -160,7 +160,7 @@ func TestReady(t *testing.T) {
 
 func TestStatusMarshals(t *testing.T) {
 	b := balancer(t, "-origin", "rtsp://u:s3cr@a/x#weight=2", "-origin",
-		"https://u:s3cr@b#path=/vod,header=X-Key: s3cr,probe=hls:/x?s3cr", "-splitter.source",
+		"https://u:s3cr@b#path=/vod,header=X-Key: s3cr,probe=hls:/x?s3cr", "-source",
 		"/cam=rtsp://u:s3cr@c/s3cr?s3cr")
 	text, err := json.Marshal(b.Status())
 	if err != nil {

@@ -32,6 +32,7 @@ func Env(t testing.TB) proxy.Env {
 // fields before use.
 type Upstream struct {
 	RoundTripFunc func(*http.Request) (*http.Response, error)
+	FetchFunc     func(*http.Request, proxy.FetchOptions) (*http.Response, error) // takes precedence
 	DialFunc      func(context.Context, proxy.DialRequest) (*proxy.Link, error)
 
 	trips, dials atomic.Int64
@@ -39,15 +40,18 @@ type Upstream struct {
 
 var _ proxy.Upstream = (*Upstream)(nil)
 
-// Trips returns the number of RoundTrip calls.
+// Trips returns the number of Fetch calls.
 func (u *Upstream) Trips() int { return int(u.trips.Load()) }
 
 // Dials returns the number of DialRTSP calls.
 func (u *Upstream) Dials() int { return int(u.dials.Load()) }
 
-// RoundTrip implements proxy.Upstream.
-func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
+// Fetch implements proxy.Upstream.
+func (u *Upstream) Fetch(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
 	u.trips.Add(1)
+	if u.FetchFunc != nil {
+		return u.FetchFunc(req, opts)
+	}
 	if u.RoundTripFunc != nil {
 		return u.RoundTripFunc(req)
 	}
@@ -114,6 +118,9 @@ func (a *FakeAdmitter) Check(context.Context, *proxy.Viewer) error {
 // Offend implements proxy.Admitter.
 func (a *FakeAdmitter) Offend(netip.Addr, proxy.Reason) { a.add(&a.count.Offences) }
 
+// May implements proxy.Admitter.
+func (*FakeAdmitter) May(*proxy.Viewer, string) bool { return true }
+
 // Admit implements proxy.Admitter.
 func (a *FakeAdmitter) Admit(_ context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
 	a.add(&a.count.Admits)
@@ -135,6 +142,7 @@ func (a *FakeAdmitter) add(n *int) {
 
 // A Ticket is a fake [proxy.Ticket] that records its calls.
 type Ticket struct {
+	proxy.NoSlot
 	Viewer *proxy.Viewer
 
 	admitter *FakeAdmitter // admitter.mu guards the fields below
@@ -214,13 +222,6 @@ type NextHandler struct {
 }
 
 var _ proxy.Handler = (*NextHandler)(nil)
-
-// HTTP returns the HTTP requests received, as "GET /path".
-func (n *NextHandler) HTTP() []string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return slices.Clone(n.http)
-}
 
 // RTSP returns the first request of each RTSP connection received, as "DESCRIBE rtsp://host/path".
 func (n *NextHandler) RTSP() []string {

@@ -80,7 +80,7 @@ func (m *minimalMode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if !m.faults.keepTicket {
 		defer ticket.Close()
 	}
-	res, err := m.env.Upstream.RoundTrip(r)
+	res, err := m.env.Upstream.Fetch(r, proxy.FetchOptions{})
 	if err != nil {
 		proxy.Refused(err).WriteHTTP(w)
 		return

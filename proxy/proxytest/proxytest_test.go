@@ -53,12 +53,12 @@ func TestUpstream(t *testing.T) {
 			t.Errorf("error = %v, want %s", err, proxy.OriginDown)
 		}
 	}
-	_, err = u.RoundTrip(req)
+	_, err = u.Fetch(req, proxy.FetchOptions{})
 	wantDown(err)
 	_, err = u.DialRTSP(t.Context(), proxy.DialRequest{})
 	wantDown(err)
 	u.RoundTripFunc = helloRoundTrip
-	if res, err := u.RoundTrip(req); err != nil || res.StatusCode != 200 {
+	if res, err := u.Fetch(req, proxy.FetchOptions{}); err != nil || res.StatusCode != 200 {
 		t.Errorf("RoundTrip = %v, %v", res, err)
 	}
 	u.DialFunc = func(_ context.Context, w proxy.DialRequest) (*proxy.Link, error) {

@@ -10,22 +10,23 @@
 //     the other open files of the rendition, which are fetched for a stranger at a reserved address.
 //
 // An origin that ignores Range sends a whole segment for each check. Two things limit that cost. A renewal asks for a
-// partial segment if the playlist has one, as that of MediaMTX does. And where segments are open, as at SRS, what
-// the stranger gets is public, and needs no check of any viewer.
+// partial segment if the playlist has one, as that of MediaMTX does. And a verdict on open files, as at SRS, lasts as
+// long as one without the rule.
 //
 // Refusals are not remembered. Each refused request costs the origin one request, as it does without an edge.
 package credential
 
 import (
 	"context"
-	"hash/maphash"
 	"io"
 	"net/http"
+	"slices"
 	"sync"
 	"time"
 
-	"weir/cache/internal/rules"
+	"weir/cache/internal/check"
 	"weir/cache/internal/sharing"
+	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/policy/search"
 	"weir/proxy/policy/verdict"
@@ -45,37 +46,49 @@ const (
 
 // Config has what a Checker needs of the cache.
 type Config struct {
-	Verdicts *verdict.Table
-	Timeout  time.Duration // for the check of a new viewer
-	Send     func(*http.Request, *search.Attempts) (*http.Response, error)
-	Spawn    func(work func(context.Context)) bool // returns false if work will not run
+	Verdicts   *verdict.Table
+	Renditions *check.Verdicts
+	Timeout    time.Duration // for the check of a new viewer
+	Send       func(*http.Request, proxy.FetchOptions) (*http.Response, error)
+	Spawn      func(work func(context.Context)) bool // returns false if work will not run
 }
 
 // A Checker makes the checks of one cache. It is safe for concurrent use.
 type Checker struct {
 	cfg           Config
-	seed          maphash.Seed
-	listed        *hashlru.Map[string, renditionID] // by the key ID of a segment or template
-	verifiedUntil *hashlru.Map[string, time.Time]   // by key ID; see refusesWrongCredentials
-	servedAt      *hashlru.Map[string, time.Time]   // by sharing.GroupOf
+	verifiedUntil *hashlru.Map[string, time.Time] // by key ID; see refusesWrongCredentials
+	servedAt      *hashlru.Map[string, time.Time] // by sharing.GroupOf
 	pausedUntil   *hashlru.Map[verdict.Key, time.Time]
-	publicUntil   *hashlru.Map[renditionID, time.Time] // the zero time once the origin has refused the stranger
-	parts         *hashlru.Map[renditionID, string]    // the name of the newest partial segment
+	parts         *hashlru.Map[check.Scope, string] // the name of the newest partial segment
 
 	mu         sync.Mutex
 	extensions map[verdict.Key]chan struct{} // the pending ones; at most verdict.MaxRenewals
 }
 
-// NewChecker returns a Checker that knows no renditions.
+// NewChecker returns a Checker.
 func NewChecker(cfg Config) *Checker {
 	return &Checker{
-		cfg: cfg, seed: maphash.MakeSeed(), listed: hashlru.New[string, renditionID](maxListed),
+		cfg:           cfg,
 		verifiedUntil: hashlru.New[string, time.Time](maxRemembered),
 		servedAt:      hashlru.New[string, time.Time](maxRemembered),
 		pausedUntil:   hashlru.New[verdict.Key, time.Time](maxRemembered),
-		publicUntil:   hashlru.New[renditionID, time.Time](maxRemembered),
-		parts:         hashlru.New[renditionID, string](maxRemembered),
+		parts:         hashlru.New[check.Scope, string](maxRemembered),
 		extensions:    map[verdict.Key]chan struct{}{},
+	}
+}
+
+// maxPartName bounds the name of a partial segment that is kept for renewals.
+const maxPartName = 256
+
+// LearnPart records the newest partial segment of a playlist whose renditions are known.
+func (c *Checker) LearnPart(m check.Manifest) {
+	s := m.Summary
+	i := slices.Index(s.Pieces, s.Hint) - 1
+	if i < len(s.Inits) || len(s.Segments) == 0 || len(s.Pieces[i].Path) > maxPartName {
+		return
+	}
+	if r := c.cfg.Renditions.RenditionOf(m.KeyOf(s.Segments[len(s.Segments)-1]).ID); r != 0 {
+		c.parts.Add(r, s.Pieces[i].Path)
 	}
 }
 
@@ -88,8 +101,8 @@ const (
 	refused
 )
 
-// A check asks whether the origin would send a file.
-type check struct {
+// A question asks whether the origin would send a file.
+type question struct {
 	request  *sharing.Request
 	size     int64 // of the cached file; -1 if unknown
 	timeout  time.Duration
@@ -105,20 +118,20 @@ type result struct {
 }
 
 // send makes a check. Its timeout does not apply to the body.
-func (c *Checker) send(ctx context.Context, k check) (r result) {
+func (c *Checker) send(ctx context.Context, k question) (r result) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	timer := time.AfterFunc(k.timeout, func() { cancel(context.DeadlineExceeded) })
 	defer timer.Stop()
 	req := k.request.HTTP(ctx)
 	req.Header.Set("Range", "bytes=0-0")
 	outcome.TraceOf(ctx).SetHeaders(req.Header)
-	r.res, r.err = c.cfg.Send(req, k.attempts)
+	r.res, r.err = c.cfg.Send(req, proxy.FetchOptions{Attempts: k.attempts})
 	switch {
 	case r.err != nil && ctx.Err() != nil:
 		r.err = context.Cause(ctx)
 	case r.err != nil, sharing.IsFailure(r.res):
-	case !sharing.IsFile(r.res) || !hasSize(r.res, k.size): // some origins refuse with a placeholder video
-		r.answer = refused
+	case !sharing.IsFile(r.res) || !check.HasSize(r.res, r.res.Header, k.size):
+		r.answer = refused // some origins refuse with a placeholder video
 	default:
 		r.expires = sharing.AcceptedAt(r.res.Header).Add(verdict.TTL)
 		if r.expires.After(time.Now()) { // otherwise an upper tier has no verdict either
@@ -131,15 +144,6 @@ func (c *Checker) send(ctx context.Context, k check) (r result) {
 
 func (c *Checker) noteServed(r *sharing.Request) {
 	c.servedAt.Add(sharing.GroupOf(r.Key, r.Path), time.Now())
-}
-
-// hasSize reports whether a response may be for a file of the given size.
-func hasSize(res *http.Response, size int64) bool {
-	got := res.ContentLength
-	if res.StatusCode == http.StatusPartialContent {
-		_, got, _ = rules.ParseContentRange(res.Header.Get("Content-Range"))
-	}
-	return got == size || got < 0 || size < 0
 }
 
 // maxDiscarded is the longest body that is read only to keep its connection.

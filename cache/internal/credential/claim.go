@@ -6,6 +6,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/sharing"
 	"weir/cache/keys"
 	"weir/proxy"
@@ -17,10 +18,9 @@ import (
 type scope uint8
 
 const (
-	oneFile     scope = iota
-	openFiles         // those of the rendition that the origin gives to anyone
-	publicFiles       // likewise, with any Referer; this is no verdict on the viewer
-	allFiles          // of the rendition
+	oneFile   scope = iota
+	openFiles       // those of the rendition that the origin gives to anyone
+	allFiles        // of the rendition
 )
 
 // A Claim is one viewer's request for a file. It is immutable.
@@ -29,7 +29,7 @@ type Claim struct {
 	verdicts    *verdict.Table
 	own         sharing.Request
 	credentials string
-	rendition   renditionID
+	rendition   check.Scope
 	held        scope // oneFile unless the viewer had a verdict on the rendition when the request began
 	expires     time.Time
 	isRepeat    bool // the origin has refused the file to a stranger
@@ -41,7 +41,7 @@ func (c *Checker) Begin(r sharing.Request) *Claim {
 	if r.IsFromPeer { // that edge checks its viewer
 		return k
 	}
-	k.credentials, k.rendition = r.Credentials(), c.renditionOf(r.Key.ID)
+	k.credentials, k.rendition = r.Credentials(), c.cfg.Renditions.RenditionOf(r.Key.ID)
 	if k.rendition == 0 {
 		if _, ok := k.verdicts.Use(k.groupKey()); ok {
 			k.own.Standing = sharing.KnownViewer
@@ -51,8 +51,6 @@ func (c *Checker) Begin(r sharing.Request) *Claim {
 	c.awaitExtension(k.key(allFiles))
 	if expires, ok := k.verdicts.Use(k.key(allFiles)); ok {
 		k.held, k.expires = allFiles, expires
-	} else if until, _ := c.publicUntil.Get(k.rendition); until.After(time.Now()) {
-		k.held = publicFiles
 	} else if _, ok := k.verdicts.Use(k.key(openFiles)); ok {
 		k.held = openFiles
 	}
@@ -79,17 +77,14 @@ func (k *Claim) openKey() verdict.Key { return verdict.Key{Scope: "open " + k.ow
 
 // fileKey is the key of a verdict on Request.
 func (k *Claim) fileKey() verdict.Key {
-	switch k.held {
-	case openFiles:
+	if k.held == openFiles {
 		return k.openKey()
-	case publicFiles:
-		return verdict.Key{Scope: "public " + k.own.Key.ID}
 	}
 	return k.key(oneFile)
 }
 
 // IsWithoutCredentials reports whether Request leaves out the viewer's credentials.
-func (k *Claim) IsWithoutCredentials() bool { return k.held == openFiles || k.held == publicFiles }
+func (k *Claim) IsWithoutCredentials() bool { return k.held == openFiles }
 
 // WithCredentials returns the claim to continue with after the origin has refused a Request without them.
 func (k *Claim) WithCredentials() *Claim {
@@ -104,8 +99,6 @@ func (k *Claim) Request() sharing.Request {
 	switch k.held {
 	case openFiles:
 		return r.ForAnyAddress()
-	case publicFiles:
-		return r.ForAnyone()
 	case allFiles:
 		r.Standing = sharing.AcceptedViewer
 	}
@@ -131,11 +124,6 @@ func (k *Claim) Refuse(d sharing.Denial) {
 	k.verdicts.Revoke(k.fileKey())
 	k.verdicts.Revoke(k.groupKey())
 	k.verdicts.Revoke(k.key(openFiles))
-	if k.held == publicFiles && d == sharing.Denied {
-		k.checker.publicUntil.Add(k.rendition, time.Time{})
-	} else if k.held == publicFiles {
-		k.checker.publicUntil.Remove(k.rendition)
-	}
 	if d == sharing.Denied || k.held != allFiles {
 		k.verdicts.Revoke(k.key(allFiles))
 	}
@@ -158,7 +146,7 @@ func (k *Claim) Decide(ctx context.Context, size int64, attempts *search.Attempt
 	}
 	d := k.decideFile(ctx, size, attempts)
 	switch {
-	case !d.IsAdmitted, k.held == publicFiles:
+	case !d.IsAdmitted:
 	case k.held == openFiles, k.rendition == 0:
 		k.renew(size)
 	case d.Expires.After(time.Now()):
@@ -178,7 +166,7 @@ func (k *Claim) decideFile(ctx context.Context, size int64, attempts *search.Att
 	if k.verdicts.IsInGrace(file) || k.verdicts.IsInGrace(rendition) {
 		timeout = min(timeout, renewalTimeout)
 	}
-	r := k.checker.send(ctx, check{&request, size, timeout, attempts})
+	r := k.checker.send(ctx, question{&request, size, timeout, attempts})
 	switch {
 	case r.answer == accepted:
 		r.close()
@@ -221,7 +209,7 @@ func (k *Claim) renew(size int64) {
 		if k.held == allFiles && k.renewByPart(ctx) {
 			return
 		}
-		r := k.checker.send(ctx, check{request: &k.own, size: size, timeout: renewalTimeout})
+		r := k.checker.send(ctx, question{request: &k.own, size: size, timeout: renewalTimeout})
 		r.close()
 		switch {
 		case r.answer == refused || k.isDropped(r, key):
@@ -246,7 +234,7 @@ func (k *Claim) renewByPart(ctx context.Context) bool {
 	part := *k
 	part.own.Name, part.own.Path = name, keys.PathOf(name)
 	part.own.Key.ID = "part " + keys.HostPrefix(k.own.Key.ID) + name
-	r := k.checker.send(ctx, check{request: &part.own, size: -1, timeout: renewalTimeout})
+	r := k.checker.send(ctx, question{request: &part.own, size: -1, timeout: renewalTimeout})
 	r.close()
 	if r.answer != accepted || part.answerToStranger(ctx, -1) != refused {
 		return false

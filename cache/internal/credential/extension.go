@@ -3,11 +3,10 @@ package credential
 import (
 	"context"
 	"math"
-	"net/http"
 	"time"
 
+	"weir/cache/internal/check"
 	"weir/cache/internal/sharing"
-	"weir/proxy/format/cachecontrol"
 	"weir/proxy/policy/search"
 	"weir/proxy/policy/verdict"
 )
@@ -24,7 +23,7 @@ func (k *Claim) extend(ctx context.Context, size int64, expires time.Time) {
 			k.pause()
 			return
 		}
-		k.verdicts.Accept(k.key(openFiles), expires)
+		k.verdicts.Accept(k.key(openFiles), expires.Add(check.ViewerTTL-verdict.TTL))
 	}
 }
 
@@ -41,10 +40,7 @@ func (k *Claim) answerToStranger(ctx context.Context, size int64) answer {
 		return accepted
 	}
 	r := c.sendForStranger(ctx, stranger, size)
-	switch {
-	case r.answer == accepted:
-		c.noteOpen(k.rendition, r.res)
-	case r.answer == noVerdict || !k.refusesWrongCredentials(ctx, size):
+	if r.answer == noVerdict || (r.answer == refused && !k.refusesWrongCredentials(ctx, size)) {
 		k.pause()
 		return noVerdict
 	}
@@ -72,19 +68,9 @@ func (c *Checker) sendForStranger(ctx context.Context, stranger sharing.Request,
 	attempts := new(search.Attempts)
 	attempts.DoubtLack(true)        // a 404 is a refusal
 	attempts.Reserve(math.MaxInt32) // and no other origin knows a made-up session
-	r := c.send(ctx, check{&stranger, size, renewalTimeout, attempts})
+	r := c.send(ctx, question{&stranger, size, renewalTimeout, attempts})
 	r.close()
 	return r
-}
-
-// noteOpen makes viewers try the public files of a rendition first, if the origin has ignored the range of a check.
-// An origin that checks addresses says so with private.
-func (c *Checker) noteOpen(r renditionID, res *http.Response) {
-	until, wasTried := c.publicUntil.Get(r)
-	wasRefused := wasTried && until.IsZero()
-	if res.StatusCode == http.StatusOK && !wasRefused && !cachecontrol.Has(res.Header, "private") {
-		c.publicUntil.Add(r, time.Now().Add(time.Hour))
-	}
 }
 
 // beginExtension returns nil if a verdict is already being extended to the rendition of k, or too many are.

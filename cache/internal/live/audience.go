@@ -9,7 +9,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"weir/cache/internal/media"
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/cache/keys"
 	"weir/proxy/format/playlist"
 )
@@ -56,8 +56,8 @@ func partsPerSegment(manifest *media.PlaylistSummary) int {
 	return 1 + int(manifest.Duration()/manifest.PartTarget)
 }
 
-// renditionOf returns a hash that the segments of one rendition share. Without a manifest, that is of their path without
-// its number.
+// renditionOf returns a hash that the segments of one rendition share. Without a manifest, that is of their path
+// without its number.
 func (l *Tracker) renditionOf(k keys.Key, name string) uint64 {
 	return xxhash.Sum64String(k.Host() + cmp.Or(l.Index.Lookup(keys.PathOf(name)).Rendition, trimNumber(name)))
 }

@@ -20,6 +20,7 @@ const MinCompleteAge = 2 * time.Second
 // A Response has the properties of an origin's response that its lifetime depends on.
 type Response struct {
 	Key        keys.Key
+	Name       string // the path, as in a keys.RequestTarget
 	Class      media.FileClass
 	Status     int
 	Manifest   *media.PlaylistSummary // nil unless the body has been parsed
@@ -52,7 +53,10 @@ func (l *Tracker) Adjust(r Response, v rules.Cacheability) rules.Cacheability {
 	adjusted := media.AdjustVerdict(cl, info, r.Status, v, blocks, live, target)
 	isYoung := r.HasFileAge && r.FileAge < MinCompleteAge
 	mayBeIncomplete := cl == media.Segment && live && of.Class == media.LiveMPD && isYoung
+	isMissing := cl == media.Segment && r.Status == http.StatusNotFound
 	switch {
+	case isMissing && live && of.IsNextInMPD(r.Name): // ffmpeg asks until it exists, and skips it once the MPD lists it
+		adjusted.Fresh, adjusted.Brief = 0, true
 	case v.Explicit:
 	case mayBeIncomplete && of.Chunked:
 		adjusted.Fresh, adjusted.Immutable = min(adjusted.Fresh, media.MinLiveTTL), false

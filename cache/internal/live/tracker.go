@@ -8,6 +8,7 @@ import (
 	"path"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/cache/internal/media"
@@ -28,16 +29,22 @@ type Tracker struct {
 	files   *hashlru.Map[string, *rangedFile] // by key ID
 	ranges  *hashlru.Map[fileRange, struct{}] // the listed ranges of files
 	started *hashlru.Map[string, time.Time]   // by host and directory; see RecordStart
+
+	hasClocks atomic.Bool
+	clocks    *hashlru.Map[clockKey, time.Time] // see RecordClock
+	noClocks  *hashlru.Map[string, time.Time]   // see RecordNoClock
 }
 
 // NewTracker returns a Tracker for manifests of about limit bytes.
 func NewTracker(index *manifest.Index, limit int64) *Tracker {
 	return &Tracker{
-		Index:   index,
-		Streams: media.NewStreamTracker(MaxStreams, limit),
-		files:   hashlru.New[string, *rangedFile](MaxStreams),
-		ranges:  hashlru.New[fileRange, struct{}](maxListedRanges),
-		started: hashlru.New[string, time.Time](MaxStreams),
+		Index:    index,
+		Streams:  media.NewStreamTracker(MaxStreams, limit),
+		files:    hashlru.New[string, *rangedFile](MaxStreams),
+		ranges:   hashlru.New[fileRange, struct{}](maxListedRanges),
+		started:  hashlru.New[string, time.Time](MaxStreams),
+		clocks:   hashlru.New[clockKey, time.Time](MaxStreams),
+		noClocks: hashlru.New[string, time.Time](MaxStreams),
 	}
 }
 

@@ -89,9 +89,9 @@ func ParseBlockingReload(query string) (msn int64, part int, skip string, ok boo
 	return int64(n), int(p), skip, true
 }
 
-var classNames = map[FileClass]string{Other: "other", Multivariant: "multivariant playlist", LivePlaylist: "live playlist",
-	VODPlaylist: "playlist",
-	LiveMPD:     "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
+var classNames = map[FileClass]string{Other: "other", Multivariant: "multivariant playlist",
+	LivePlaylist: "live playlist", VODPlaylist: "playlist",
+	LiveMPD: "live MPD", StaticMPD: "MPD", Segment: "segment", EncryptionKey: "key"}
 
 // String returns the name of the class in the admin API.
 func (c FileClass) String() string { return classNames[c] }

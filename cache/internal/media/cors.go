@@ -10,7 +10,7 @@ import (
 	"weir/cache/internal/rules"
 )
 
-// The edge sets the CORS headers of media responses itself, and allows all origins. Passing on the origin server's
+// The edge sets the CORS headers of media responses itself; see package cors. Storing the origin server's
 // headers would create a cache variant per embedding site.
 var (
 	corsAny     = []string{"*"}

@@ -2,6 +2,7 @@ package media
 
 import (
 	"bytes"
+	"cmp"
 	"net/url"
 	"slices"
 	"strconv"
@@ -32,6 +33,7 @@ type PlaylistSummary struct {
 	Inits       []keys.RequestTarget // init segments (EXT-X-MAP), newest last
 	Path        string               // of the manifest itself
 	Tracks      []playlist.Track     // of an MPD, with URIs that begin with a slash
+	Clocks      []Clock              // of a live MPD
 
 	encryptionKeys []keys.RequestTarget // EXT-X-KEY
 	ranges         rangesByFile
@@ -43,6 +45,12 @@ type PlaylistSummary struct {
 	Life    string          // epoch: if it changes, all segments are new; "" if unknown
 	Turn    string          // last discontinuity or Period: if it changes, files may have been rewritten; "" if none
 	Begun   time.Time       // when a VOD manifest was written or a live MPD began; zero if unknown
+}
+
+// A Clock is a playlist.Clock whose URI has been resolved.
+type Clock struct {
+	Target keys.RequestTarget
+	IsHead bool
 }
 
 // Parse parses the playlist or MPD that was served for path. It returns nil if body is not one.
@@ -80,6 +88,9 @@ func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
 	}
 	r := &uriResolver{base: keys.BaseOf(path)}
 	m.ranges = groupRanges(d.Ranges, func(uri string) keys.RequestTarget { return r.resolve(stripHost(uri)) })
+	if d.Live {
+		m.Clocks = r.resolveClocks(d.Clocks)
+	}
 	if d.Beside {
 		m.Pieces = r.appendURI(m.Pieces, "./")
 	}
@@ -96,6 +107,32 @@ func fromMPD(path string, d *playlist.DASH) *PlaylistSummary {
 		m.Tracks = append(m.Tracks, t)
 	}
 	return m
+}
+
+// resolveClocks is like stripHost in taking every host for that of the edge. A clock may also be the MPD itself.
+func (r *uriResolver) resolveClocks(clocks []playlist.Clock) (all []Clock) {
+	for _, clock := range clocks {
+		uri := clock.URI
+		if u, err := url.Parse(uri); err == nil && u.Host != "" {
+			uri = u.RequestURI()
+		}
+		if t := r.resolveReference(uri); t.Path != "" {
+			all = append(all, Clock{t, clock.IsHead})
+		}
+	}
+	return all
+}
+
+// HasTimeline reports whether m is a live MPD that lists its segments.
+func (m *PlaylistSummary) HasTimeline() bool { return m.timeline.Next > 0 }
+
+// IsNextInMPD reports whether the segment with the given path directly follows those that a live MPD has.
+func (m *PlaylistSummary) IsNextInMPD(name string) bool {
+	elapsed := time.Since(cmp.Or(m.Begun, time.Now().Add(time.Second)))
+	return m.Class == LiveMPD && slices.ContainsFunc(m.Tracks, func(t playlist.Track) bool {
+		value, ok := t.ValueOf(name)
+		return ok && t.IsNext(value, elapsed)
+	})
 }
 
 // stripHost removes the scheme and host from uri. An edge does not know all the host names under which players reach
@@ -177,20 +214,6 @@ func (m *PlaylistSummary) Duration() time.Duration {
 		return defaultTargetDuration
 	}
 	return m.Target
-}
-
-// DurationOf returns the duration of the segment or part of an HLS playlist that has the given path, or 0.
-func (m *PlaylistSummary) DurationOf(path string) time.Duration {
-	hasPath := func(t keys.RequestTarget) bool { return t.Path == path }
-	for i, timing := range slices.Backward(m.Moments) {
-		if hasPath(m.Segments[i]) {
-			return timing.duration
-		}
-	}
-	if slices.ContainsFunc(m.Pieces, hasPath) && !slices.ContainsFunc(m.Inits, hasPath) {
-		return m.PartTarget
-	}
-	return 0
 }
 
 // Live reports whether m is an HLS media playlist that has not ended.

@@ -2,6 +2,8 @@ package media
 
 import (
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"reflect"
 	"testing"
 	"time"
@@ -40,6 +42,48 @@ func TestSummariesLeaveSharedResult(t *testing.T) {
 		got, want := ParseWith(&p, path, StaticMPD, text), Parse(path, StaticMPD, text)
 		if len(want.Tracks[0].Segments) != 1 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has %+v, want %+v", path, got.Tracks, want.Tracks)
+		}
+	}
+}
+
+// Skipping the unchanged segments of a version never changes a result, whatever other playlists list them too.
+func TestTrackerSkipsOnlyUnchangedSegments(t *testing.T) {
+	for seed := range uint64(200) {
+		random := rand.New(rand.NewPCG(seed, 1))
+		fast, plain := NewStreamTracker(2, 1<<30), NewStreamTracker(2, 1<<30)
+		now, end := time.Unix(1.7e9, 0), 100
+		names, viewers := []int{7, 1000}[seed%2], 1+random.IntN(3)
+		window := 12
+		if viewers > 1 { // earlierNumberOf finds any one of several numbers, so no name may be listed twice
+			window = 6
+		}
+		for step := range 60 {
+			now = now.Add(2 * time.Second)
+			end += []int{1, 1, 1, 1, 1, 0, 3, -1, 50}[random.IntN(9)]
+			first, token := end-1-random.IntN(window), random.IntN(20)/19
+			text := fmt.Appendf(nil, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+			for n := first; n < end; n++ {
+				text = fmt.Appendf(text, "#EXTINF:2,\n%d.ts?%d\n", n%names, token)
+			}
+			name, m := fmt.Sprint("/a.m3u8?", random.IntN(viewers)), Parse("/a.m3u8", LivePlaylist, text)
+			for _, stream := range plain.streams.Values() {
+				stream.isDisplaced = true
+			}
+			got, want := fast.Update(name, m, now), plain.Update(name, m, now)
+			if !reflect.DeepEqual(got, want) || !maps.Equal(fast.segments, plain.segments) {
+				t.Fatalf("seed %d, step %d:\n got %+v %v\nwant %+v %v", seed, step, got, fast.segments, want, plain.segments)
+			}
+			stream, _ := fast.streams.Peek(name)
+			weight := int64(0)
+			for n, l := range stream.segments {
+				weight += stream.weightOf(l.RequestTarget)
+				if n <= stream.newest.Last-3*int64(stream.maxWindow) || n > stream.newest.Last {
+					t.Fatalf("seed %d, step %d: segment %d is kept beside %d", seed, step, n, stream.newest.Last)
+				}
+			}
+			if weight != stream.segmentWeight {
+				t.Fatalf("seed %d, step %d: the segments weigh %d, want %d", seed, step, stream.segmentWeight, weight)
+			}
 		}
 	}
 }

@@ -183,6 +183,13 @@ func (s *StreamTracker) Lookup(name string) *PlaylistSummary {
 	return t.newest
 }
 
+// Has reports whether a playlist with exactly the given name is tracked.
+func (s *StreamTracker) Has(name string) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.streams.Contains(name)
+}
+
 // NextSegments returns up to n listed segments that follow the named one. For a VOD playlist it returns them only if
 // the preceding segment was requested recently, which indicates playback rather than a seek.
 func (s *StreamTracker) NextSegments(name string, n int) []keys.RequestTarget {

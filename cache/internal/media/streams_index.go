@@ -1,6 +1,7 @@
 package media
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -36,7 +37,9 @@ func (s *StreamTracker) find(name string) (*trackedStream, int64) {
 
 // setNewest makes m the newest version of the playlist t. uris are the URIs that m newly lists. names is the same list
 // without the URIs in which only the query has changed, and without further byte ranges of a file.
-func (s *StreamTracker) setNewest(t *trackedStream, m *PlaylistSummary, now time.Time) (uris, names []keys.RequestTarget) {
+func (s *StreamTracker) setNewest(
+	t *trackedStream, m *PlaylistSummary, now time.Time,
+) (uris, names []keys.RequestTarget) {
 	var ranged rangesByFile
 	if t.newest != nil {
 		ranged = t.newest.ranges
@@ -49,53 +52,74 @@ func (s *StreamTracker) setNewest(t *trackedStream, m *PlaylistSummary, now time
 			names = append(names, listed)
 		}
 	}
-	for i, to := range m.Segments {
-		n := m.First + int64(i)
+	for i := t.unchanged(m); i < len(m.Segments); i++ {
+		n, to := m.First+int64(i), m.Segments[i]
 		l, ok := t.segments[n]
-		if !ok {
+		if ok {
+			t.segmentWeight -= t.weightOf(l.RequestTarget)
+		} else {
 			l.since = now
 		}
 		if to.Path != "" {
 			note(l.RequestTarget, to)
-			s.segments[t.indexKey(to)] = segmentPosition{t.name, n}
+			s.index(t, to, n)
 			l.RequestTarget = to
 		}
 		t.segments[n] = l
+		t.segmentWeight += t.weightOf(l.RequestTarget)
 	}
+	t.isDisplaced = false
 	for _, to := range slices.Concat(m.Pieces, m.Variants, m.encryptionKeys) {
 		note(t.unnumbered[to.Path].RequestTarget, to)
 		t.unnumbered[to.Path] = unsequencedURI{to, m.Last}
 	}
 	s.indexUnnumbered(t, m.Pieces) // not the variants, which are tracked as separate streams
+	s.prune(t, m)
 	t.newest = m
 	t.recordEpoch(m)
 	if len(m.Inits) > 0 { // a delta update may omit them
 		t.inits = m.Inits
 	}
-	s.prune(t)
 	s.updateWeight(t)
 	return uris, names
 }
 
-// updateWeight estimates the memory that t uses. The per-entry cost allows for map growth, and for each name being
-// stored in both the playlist and the index.
+// index adds a segment of t to the index.
+func (s *StreamTracker) index(t *trackedStream, listed keys.RequestTarget, number int64) {
+	name := t.indexKey(listed)
+	if p, ok := s.segments[name]; ok && p.playlist != t.name {
+		if other, ok := s.streams.Peek(p.playlist); ok {
+			other.isDisplaced = true
+		}
+	}
+	s.segments[name] = segmentPosition{t.name, number}
+}
+
+// entryWeight is the bytes of a map entry without its strings. It allows for the growth of the maps.
+const entryWeight = 350
+
+// weightOf estimates the memory of a listed URI, whose name is stored in both the playlist and the index.
+func (t *trackedStream) weightOf(listed keys.RequestTarget) int64 {
+	return entryWeight + int64(len(t.host)+2*len(listed.Path)+len(listed.Query))
+}
+
+// updateWeight estimates the memory that t uses.
 func (s *StreamTracker) updateWeight(t *trackedStream) {
-	const each = 350
 	m := t.newest
-	weight := int64(1024 + len(t.name) + len(m.Turn) + len(t.discontinuity))
+	weight := t.segmentWeight + int64(1024+len(t.name)+len(m.Turn)+len(t.discontinuity))
 	for _, list := range [][]keys.RequestTarget{m.Pieces, m.Variants, m.encryptionKeys, t.inits} { // may repeat a URI
 		for _, uri := range list {
 			weight += int64(32 + len(uri.Path) + len(uri.Query))
 		}
 	}
-	for _, l := range t.segments {
-		weight += each + int64(len(t.host)+2*len(l.Path)+len(l.Query))
-	}
 	for _, p := range t.unnumbered {
-		weight += each + int64(len(t.host)+2*len(p.Path)+len(p.Query))
+		weight += t.weightOf(p.RequestTarget)
 	}
 	for file, list := range m.ranges {
-		weight += each + int64(len(file.Path)+len(file.Query)+16*cap(list))
+		weight += entryWeight + int64(len(file.Path)+len(file.Query)+16*cap(list))
+	}
+	for _, clock := range m.Clocks {
+		weight += int64(40 + len(clock.Target.Path) + len(clock.Target.Query))
 	}
 	for i := range m.Tracks {
 		weight += int64(m.Tracks[i].Size())
@@ -115,17 +139,21 @@ func (s *StreamTracker) indexUnnumbered(t *trackedStream, pieces []keys.RequestT
 	}
 }
 
-// prune forgets the segments that left the playlist more than two playlist lengths ago. It keeps more recent ones,
-// because players and downstream caches that lag behind still request them.
-func (s *StreamTracker) prune(t *trackedStream) {
-	t.maxWindow = max(t.maxWindow, len(t.newest.Segments), 8)
-	if !t.newest.hasSequenceNumbers() {
+// prune forgets the segments that left the playlist more than two playlist lengths before its next version m. It keeps
+// more recent ones, because players and downstream caches that lag behind still request them.
+func (s *StreamTracker) prune(t *trackedStream, m *PlaylistSummary) {
+	const keptWindows = 3
+	old := cmp.Or(t.newest, m)
+	pruned := old.Last - keptWindows*int64(t.maxWindow) // by the previous call
+	t.maxWindow = max(t.maxWindow, len(m.Segments), 8)
+	if !m.hasSequenceNumbers() {
 		return
 	}
-	oldest := t.newest.Last - 3*int64(t.maxWindow)
-	for n, l := range t.segments {
-		if n <= oldest || n > t.newest.Last {
+	oldest := m.Last - keptWindows*int64(t.maxWindow)
+	for n := pruned + 1; n <= min(oldest, old.Last); n++ {
+		if l, ok := t.segments[n]; ok {
 			delete(t.segments, n)
+			t.segmentWeight -= t.weightOf(l.RequestTarget)
 			s.unindex(t, l.RequestTarget, n)
 		}
 	}

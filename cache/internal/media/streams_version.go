@@ -19,6 +19,7 @@ type trackedStream struct {
 	unnumbered        map[string]unsequencedURI // partial segments, init segments and variants, by path
 	inits             []keys.RequestTarget      // from the newest version that listed any
 	weight            int64                     // estimated bytes
+	segmentWeight     int64                     // the share of segments in weight
 	maxWindow         int                       // number of segments in the longest version
 	epochs            []string                  // past values of PlaylistSummary.Life, newest last
 	discontinuity     string                    // the last non-empty PlaylistSummary.Turn
@@ -32,6 +33,8 @@ type trackedStream struct {
 	recentPos int
 
 	isReusing bool // its last new segments had the names of earlier ones, and no discontinuity has followed
+	// isDisplaced says that another playlist has taken over one of its segments in StreamTracker.segments since newest.
+	isDisplaced bool
 }
 
 // A listedSegment is a segment and the time when it first appeared in the playlist. Its RequestTarget is zero for a gap
@@ -104,10 +107,25 @@ func (t *trackedStream) isLateMPD(m *PlaylistSummary, now time.Time) bool {
 	return isSameRun && m.timeline.CanCatchUp(g.Position) && g.Supersedes(m.timeline, false, now)
 }
 
+// unchanged returns how many segments at the start of m are as in the newest version. In a long window those are
+// nearly all, and the maps have them already.
+func (t *trackedStream) unchanged(m *PlaylistSummary) (n int) {
+	if t.newest == nil || t.isDisplaced || m.First < t.newest.First || m.First > t.newest.Last {
+		return 0
+	}
+	old := t.newest.Segments[m.First-t.newest.First:]
+	for n < min(len(old), len(m.Segments)) && old[n] == m.Segments[n] {
+		n++
+	}
+	return n
+}
+
 // overlap counts the segments of m whose sequence numbers are tracked, and reports whether they still have the same
 // names and init segment.
 func (t *trackedStream) overlap(m *PlaylistSummary) (known int, isSameMedia bool) {
-	for i, to := range m.Segments {
+	known = t.unchanged(m)
+	for i := known; i < len(m.Segments); i++ {
+		to := m.Segments[i]
 		l, ok := t.segments[m.First+int64(i)]
 		if ok && to.Path != "" && l.Path != "" && to.Path != l.Path {
 			return 0, false
@@ -162,8 +180,8 @@ func (s *StreamTracker) reusedURIs(t *trackedStream, m *PlaylistSummary) []keys.
 		}
 		return m.Segments[i].Path
 	}
-	for i, to := range m.Segments {
-		i := int64(i)
+	for i := int64(t.unchanged(m)); i < int64(len(m.Segments)); i++ {
+		to := m.Segments[i]
 		p, ok := s.segments[t.indexKey(to)]
 		if ok && p.playlist != t.name {
 			p.number, ok = t.earlierNumberOf(to, m.First+i)

@@ -12,6 +12,8 @@ const (
 	MaxBuffering = 64 << 20
 	// SmallBuffer is the size up to which readAll ignores MaxBuffering, so that live playlists are always read.
 	SmallBuffer = 64 << 10
+	// maxExpected is the largest buffer that readAll allocates before its bytes have arrived and are counted.
+	maxExpected = 1 << 20
 )
 
 var errBuffersFull = errors.New("too many large playlists or partial responses are being read at once")
@@ -21,15 +23,23 @@ type Buffers struct{ Used atomic.Int64 }
 
 // readAll reads all of r into heap memory, outside the RAM tier. It fails with errBuffersFull if concurrent calls
 // together hold more than MaxBuffering bytes.
-func (b *Buffers) readAll(r io.Reader) ([]byte, error) {
+func (b *Buffers) readAll(r io.Reader, expected int64) ([]byte, error) {
 	counted := &countingReader{r: r, total: &b.Used}
 	defer func() { b.Used.Add(-counted.n) }()
-	return io.ReadAll(counted)
+	if expected <= 0 || expected > maxExpected {
+		return io.ReadAll(counted)
+	}
+	data := bytes.NewBuffer(make([]byte, 0, expected+bytes.MinRead))
+	_, err := data.ReadFrom(counted)
+	return data.Bytes(), err
 }
 
 // Peek returns the first n bytes of *body, or fewer at its end. It leaves them to be read again, with any read error.
-func (b *Buffers) Peek(body *io.Reader, n int) ([]byte, error) {
-	data, err := b.readAll(io.LimitReader(*body, int64(n)))
+func (b *Buffers) Peek(body *io.Reader, n int) ([]byte, error) { return b.PeekSized(body, n, -1) }
+
+// PeekSized is Peek for a body with the given Content-Length, which may be -1. It saves the copies of a growing buffer.
+func (b *Buffers) PeekSized(body *io.Reader, n int, length int64) ([]byte, error) {
+	data, err := b.readAll(io.LimitReader(*body, int64(n)), min(length, int64(n)))
 	if err != nil && err != errBuffersFull {
 		*body = errorReader{err}
 	}

@@ -61,6 +61,9 @@ func (s *IdleTimer) Stop() {
 	s.cancel(nil)
 }
 
+// Cancel cancels the context with a cause.
+func (s *IdleTimer) Cancel(cause error) { s.cancel(cause) }
+
 // Wrap is called once the response header has arrived. It returns a reader that applies the idle timeout to each read
 // of the body r.
 func (s *IdleTimer) Wrap(r io.Reader) io.Reader {

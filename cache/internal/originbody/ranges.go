@@ -13,6 +13,7 @@ import (
 
 	"weir/cache/internal/rules"
 	"weir/cache/internal/store"
+	"weir/proxy"
 	"weir/proxy/protocol/forward"
 )
 
@@ -65,12 +66,11 @@ func (j *RangeReader) Read(b []byte) (n int, err error) {
 func (j *RangeReader) next() error {
 	j.Close()
 	f := &j.file
-	req := f.NewRequest()
+	req, opts := f.NewRequest()
 	if hasWeakTagAndStrongDate(f.Header) {
-		version := forward.Version{ETag: f.Header.Get("Etag"), LastModified: f.Header.Get("Last-Modified")}
-		req = req.WithContext(forward.WithVersion(req.Context(), version))
+		opts.Version = &proxy.FileVersion{ETag: f.Header.Get("Etag"), LastModified: f.Header.Get("Last-Modified")}
 	}
-	res, err := f.Send(forward.ResumeRequest(req, j.pos, j.to-1, rules.StrongValidator(f.Header)))
+	res, err := f.Send(forward.ResumeRequest(req, j.pos, j.to-1, rules.StrongValidator(f.Header)), opts)
 	if err != nil {
 		return err
 	}
@@ -98,10 +98,13 @@ type File struct {
 	Header http.Header
 	Size   int64
 
-	NewRequest func() *http.Request // returns the request for the whole file
-	Send       func(*http.Request) (*http.Response, error)
+	NewRequest func() (*http.Request, proxy.FetchOptions) // returns the request for the whole file
+	Send       SendFunc
 	HasUnkeyed bool // the requests have credentials that are not in the key
 }
+
+// A SendFunc sends a request upstream.
+type SendFunc func(*http.Request, proxy.FetchOptions) (*http.Response, error)
 
 // CanCombine reports whether the ranges of a file with this header can be told from those of another version. That
 // needs a strong validator (RFC 9110 §15.3.7.3), or what Express sends: a weak ETag beside a strong date, on a body
@@ -172,7 +175,7 @@ func (f File) CompleteChecked(res *http.Response, buffers *Buffers, idle *IdleTi
 		return err
 	}
 	original := res.Body
-	first, err := buffers.readAll(idle.Wrap(io.LimitReader(original, to)))
+	first, err := buffers.readAll(idle.Wrap(io.LimitReader(original, to)), -1)
 	res.Body = ReadCloser{io.MultiReader(bytes.NewReader(first), original), original}
 	f.Header, f.Size = res.Header.Clone(), size
 	rest := f.Open(rules.ByteRange{From: to, To: size})
@@ -205,7 +208,10 @@ type OtherVersionError struct {
 	Origin string // see OriginOf
 }
 
+// Error implements error.
 func (e *OtherVersionError) Error() string { return store.ErrChanged.Error() }
+
+// Unwrap returns [store.ErrChanged].
 func (e *OtherVersionError) Unwrap() error { return store.ErrChanged }
 
 // checkPartial verifies that res is a 206 of this version that starts at the requested offset. It returns the end of

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"weir/cache/internal/live"
@@ -41,19 +40,11 @@ func (t *track) name() string {
 }
 
 func (t *track) valueOf(name string) (value int64, ok bool) {
-	before, _, isTemplate := strings.Cut(t.Template, "$")
-	if !isTemplate {
-		i := slices.IndexFunc(t.Segments, func(uri string) bool { return live.TargetOf(uri).Path == name })
-		return int64(i), i >= 0
+	if t.Template != "" {
+		return t.ValueOf(name)
 	}
-	after := live.TargetOf(t.Template[strings.LastIndexByte(t.Template, '$')+1:]).Path
-	digits, hasPrefix := strings.CutPrefix(name, before)
-	digits, hasSuffix := strings.CutSuffix(digits, after)
-	if !hasPrefix || !hasSuffix {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(digits, 10, 62)
-	return int64(n), err == nil
+	i := slices.IndexFunc(t.Segments, func(uri string) bool { return live.TargetOf(uri).Path == name })
+	return int64(i), i >= 0
 }
 
 func (t *track) following(value int64) (next int64, exists bool) {

@@ -8,8 +8,8 @@ import (
 	"weir/cache/internal/live"
 	"weir/cache/internal/media"
 	"weir/cache/keys"
+	"weir/proxy"
 	"weir/proxy/sys/hashlru"
-	"weir/proxy/traffic/uplink"
 )
 
 const (
@@ -26,11 +26,11 @@ type Prefetcher struct {
 	manifests *live.Tracker
 	keys      *keys.Config
 
-	longest  *hashlru.Map[string, int64]          // the largest segment of a file with ranges
-	expected *hashlru.Map[place, time.Time]       // when the segment before was requested
-	awaited  *hashlru.Map[string, int64]          // by live Representation: the last segment requested
-	played   *hashlru.Map[string, time.Time]      // by title: when it played beyond its start
-	guesses  *hashlru.Map[string, *uplink.Demand] // by rendition: the fill of its first segment
+	longest  *hashlru.Map[string, int64]         // the largest segment of a file with ranges
+	expected *hashlru.Map[place, time.Time]      // when the segment before was requested
+	awaited  *hashlru.Map[string, int64]         // by live Representation: the last segment requested
+	played   *hashlru.Map[string, time.Time]     // by title: when it played beyond its start
+	guesses  *hashlru.Map[string, *proxy.Demand] // by rendition: the fill of its first segment
 }
 
 // A File is what a viewer has requested.
@@ -54,7 +54,7 @@ func New(manifests *live.Tracker, k *keys.Config) *Prefetcher {
 		expected: hashlru.New[place, time.Time](maxEntries),
 		awaited:  hashlru.New[string, int64](maxEntries),
 		played:   hashlru.New[string, time.Time](maxEntries),
-		guesses:  hashlru.New[string, *uplink.Demand](maxEntries),
+		guesses:  hashlru.New[string, *proxy.Demand](maxEntries),
 	}
 }
 
@@ -107,7 +107,7 @@ func (r rendition) start() keys.RequestTarget {
 // OnMiss is called when a fill for f has started. If f is an init section, it passes the first segment to fetch,
 // unless the player is probably switching renditions. If f is a VOD segment, it withdraws that guess. A live player
 // that starts elsewhere usually starts earlier, and needs the guessed segment next.
-func (p *Prefetcher) OnMiss(f File, fetch func(keys.RequestTarget) *uplink.Demand) {
+func (p *Prefetcher) OnMiss(f File, fetch func(keys.RequestTarget) *proxy.Demand) {
 	r, ok := p.renditionOf(f)
 	if !ok {
 		return

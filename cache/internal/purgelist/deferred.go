@@ -21,7 +21,7 @@ import (
 // Config configures a Deferred list.
 type Config struct {
 	File     string
-	Save     func(file string, v any) error // such as store.Save
+	Save     func(file string, v any) error // such as Disk.Save
 	Disk     *store.Disk                    // must apply the matching purges to each object that it loads
 	Describe func(store.MetadataRecord) Object
 	Keys     *keys.Config
@@ -39,6 +39,7 @@ type Deferred struct {
 
 	saving     chan struct{} // holds a token while the file is written; only other saves wait for it
 	isDetached atomic.Bool   // the file has not been read yet, and must not be replaced
+	isUnsaved  atomic.Bool   // the last save has failed
 
 	list           // compiled from log; its lock guards the fields below
 	log            purge.Log
@@ -93,12 +94,22 @@ func (r *Deferred) AdoptFile() {
 // because an object is also checked when it is loaded, and a live stream may cause a soft purge every few minutes.
 const softSweepDelay = time.Hour
 
-// Add adds a purge to the list of those that still apply to objects on disk, and returns once the list is saved to its
+// Add adds purges to the list of those that still apply to objects on disk, and returns once the list is saved to its
 // file.
-func (r *Deferred) Add(p purge.Order) error {
-	r.record(p)
-	if !p.Soft {
+func (r *Deferred) Add(purges ...purge.Order) error {
+	for _, p := range purges {
+		r.record(p)
+	}
+	if slices.ContainsFunc(purges, func(p purge.Order) bool { return !p.Soft }) {
 		defer r.wake()
+	}
+	return r.save()
+}
+
+// Flush saves the list if the last attempt has failed.
+func (r *Deferred) Flush() error {
+	if !r.isUnsaved.Load() {
+		return nil
 	}
 	return r.save()
 }
@@ -137,12 +148,15 @@ func (r *Deferred) wakeLater() {
 
 // save writes the current deferred purges to the file, or removes the file if there are none. Concurrent calls run one
 // at a time, and each reads the deferred purges only then, so the newest state is written last.
-func (r *Deferred) save() error {
+func (r *Deferred) save() (err error) {
+	r.saving <- struct{}{}
+	defer func() {
+		r.isUnsaved.Store(err != nil)
+		<-r.saving
+	}()
 	if r.isDetached.Load() {
 		return errors.New("the cache directory is not available")
 	}
-	r.saving <- struct{}{}
-	defer func() { <-r.saving }()
 	if orders := r.orders(); len(orders) > 0 {
 		return r.Save(r.File, orders)
 	}
@@ -167,7 +181,7 @@ func (r *Deferred) Run(ctx context.Context) {
 	}
 	for proxy.Wait(ctx, r.added) {
 		for !r.sweep(ctx) && ctx.Err() == nil {
-			proxy.Sleep(ctx, time.Minute) // retry after a read error
+			proxy.Sleep(ctx, time.Minute) // retry after a disk error
 		}
 	}
 }
@@ -177,7 +191,7 @@ func (r *Deferred) Run(ctx context.Context) {
 const sweepBatch = 2048
 
 // sweep applies the deferred purges to all unloaded objects, and then removes them. It returns false if it could not
-// check every object.
+// check every object, or delete every file.
 func (r *Deferred) sweep(ctx context.Context) bool {
 	defer proxy.Recover(r.Log, proxy.ScopeFill, nil)
 	r.mu.Lock()
@@ -200,7 +214,9 @@ func (r *Deferred) sweep(ctx context.Context) bool {
 	}) {
 		return false
 	}
-	r.Disk.SyncRemovals(ctx)
+	if !r.Disk.SyncRemovals(ctx) {
+		return false
+	}
 	r.drop(last)
 	if err := r.save(); err != nil {
 		r.Disk.ReportError(err)

@@ -71,6 +71,9 @@ func Evaluate(req *http.Request, status int, h http.Header, responseTime time.Ti
 	return v
 }
 
+// HasLifetime reports whether the response, as Evaluate has found it, lets a shared cache serve it for some time.
+func (v *Cacheability) HasLifetime() bool { return v.Store && v.Explicit && v.Fresh > 0 && !v.NoCache }
+
 // IsPublic reports whether a response has the public or s-maxage directive.
 func IsPublic(h http.Header) bool {
 	p := cacheControlOf(h)

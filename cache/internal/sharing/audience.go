@@ -69,7 +69,15 @@ func isSubset(names, of []string) bool {
 }
 
 // AddedHeaders returns the number of the viewer's headers that are sent because the origin requires them.
-func (r *Request) AddedHeaders() int { return len(r.extra) }
+func (r *Request) AddedHeaders() int { return len(r.required()) }
+
+// required returns the names of those headers.
+func (r *Request) required() []string {
+	if r.NamesViewer && !r.IsMadeOwn {
+		return union(r.extra, []string{addressStep})
+	}
+	return r.extra
+}
 
 // MayGrant reports whether the origin may have served a fill because of a header. Those of hotlink protection count
 // where only a denial adds them.
@@ -80,18 +88,24 @@ func MayGrant(name string, isMedia bool) bool {
 // HasGrant reports whether the origin may serve the viewer because of a header. If needsOwn is set, the origin is known
 // to need more than a fill has.
 func (r *Request) HasGrant(needsOwn bool) bool {
-	cookies := http.Header{"Cookie": r.Header["Cookie"]}
-	removeTrackingCookies(cookies, nil)
 	isSent := func(name string) bool { return r.Header[name] != nil && MayGrant(name, r.isMedia) }
-	if len(cookies)+len(r.credentials) > 0 || slices.ContainsFunc(r.extra, isSent) {
+	if r.hasOwnCookies() || len(r.credentials) > 0 || slices.ContainsFunc(r.extra, isSent) {
 		return true
 	}
 	return needsOwn && r.withholds(IsCredential)
 }
 
+// hasOwnCookies reports whether the request has a cookie that does more than track.
+func (r *Request) hasOwnCookies() bool {
+	cookies := http.Header{"Cookie": r.Header["Cookie"]}
+	removeTrackingCookies(cookies, nil)
+	return len(cookies) > 0
+}
+
 // HasUnkeyedCookies reports whether the request forwards cookies that the response will not vary by.
 func (r *Request) HasUnkeyedCookies() bool {
-	return r.Header["Cookie"] != nil && !slices.Contains(r.extra, "Cookie") && !r.IsChecked()
+	return r.Header["Cookie"] != nil && !slices.Contains(r.extra, "Cookie") && !r.IsChecked() &&
+		!(r.IsMadeOwn && r.isMedia)
 }
 
 // CachingHeader returns the request header for the rules of RFC 9111, which restrict a request with Authorization.
@@ -107,7 +121,7 @@ const minSecretSize = 6
 
 // unkeyedParameters returns the parameters that the origin gets, but that viewers need not have to share the response.
 func (r *Request) unkeyedParameters() []string {
-	_, keyed, _ := strings.Cut(r.Key.ID, "?")
+	keyed := KeyedQuery(r.Key)
 	if r.Key.Query == keyed {
 		return nil
 	}

@@ -134,24 +134,21 @@ func (r *Request) ForAnyAddress() Request {
 	return stranger
 }
 
-// ForAnyone returns a checked request without anything of its viewer.
-func (r *Request) ForAnyone() Request {
-	stranger := r.ForAnyAddress()
-	maps.DeleteFunc(stranger.Header, func(name string, _ []string) bool { return stepOf(name) > 0 })
-	return stranger
-}
-
 // mayIdentify reports whether a header of a checked request may be a credential.
 func (r *Request) mayIdentify(name string) bool {
 	return IsCustomHeader(name) || name == "Cookie" || slices.Contains(r.declared.Headers, name)
 }
 
-// RemoveCredentials removes the headers of a response that are for the viewer of a checked request.
+// RemoveCredentials removes the headers of a response that are for the viewer of a checked request, or for its owner.
 func (r *Request) RemoveCredentials(h http.Header) {
+	if !r.IsChecked() && !r.hasAddedCredentials {
+		return
+	}
 	secrets := r.Secrets(nil)
 	maps.DeleteFunc(h, func(name string, values []string) bool {
 		isEcho := !slices.Contains(fileHeaders, name) && hasSecret([]byte(strings.Join(values, ",")), secrets)
-		return isEcho || name == "Set-Cookie" || IsCredentialHeader(name) || slices.Contains(r.declared.Headers, name)
+		isDeclared := r.IsChecked() && (name == "Set-Cookie" || slices.Contains(r.declared.Headers, name))
+		return isEcho || isDeclared || IsCredentialHeader(name)
 	})
 }
 

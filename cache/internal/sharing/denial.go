@@ -106,6 +106,9 @@ func (r *Request) HasUntriedHeaders(status int, sent []string) bool {
 // DiffersFrom reports whether r has header values that the denied request of another viewer did not send. Such requests
 // start a new fill together instead of being proxied separately.
 func (r *Request) DiffersFrom(denied *Request) bool {
+	if denied.NamesViewer && len(denied.extra) == 0 { // the next fill would be for one viewer too
+		return false
+	}
 	for name := range r.withheld {
 		if !slices.Contains(denied.extra, name) {
 			return true

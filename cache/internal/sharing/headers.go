@@ -3,29 +3,10 @@ package sharing
 import (
 	"net/http"
 	"slices"
-	"strings"
 
 	"weir/cache/internal/rules"
-	"weir/proxy/monitor/outcome"
 	"weir/proxy/traffic/httprule"
 )
-
-// strippedHeaders are never forwarded by default in a fill. They are not part of the cache key, and some origins take
-// the path, host, method or client address from them, which would allow cache poisoning. The cache sets preconditions,
-// ranges and the headers of tracing itself.
-var strippedHeaders = []string{
-	"Range", "If-Range", "If-Match", "If-None-Match", "If-Modified-Since", "If-Unmodified-Since",
-	"Cache-Control", "Pragma", "Forwarded", "Referer", "Dnt", "Sec-Gpc", "Priority",
-	"Upgrade-Insecure-Requests", "Expect", "Te", "Base-Url", "Client-Ip", "True-Client-Ip", "Front-End-Https",
-	"X-Host", "X-Real-Ip", "X-Client-Ip", "X-Cluster-Client-Ip", "X-Method-Override", "X-Scheme", "X-Url-Scheme",
-	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader, ViewerHeader,
-}
-
-// strippedPrefixes are name prefixes of further stripped headers.
-var strippedPrefixes = []string{
-	"X-Forwarded-", "X-Original-", "X-Rewrite-", "X-Http-", "X-Proxy-", "X-Envoy-", "Cmcd-", "Sec-Fetch-",
-	"Cf-", "Fastly-",
-}
 
 // mediaHeaders are the only end-to-end viewer headers that are sent to the origin by default when a playlist or segment
 // is fetched.
@@ -42,13 +23,13 @@ func (r *Request) Forwards(name string) bool {
 }
 
 func isStrippedHeader(name string) bool {
-	return slices.Contains(strippedHeaders, name) ||
-		slices.ContainsFunc(strippedPrefixes, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
+	return httprule.ClassOfHeader(name) == httprule.StrippedHeader
 }
 
 // mayMatter reports whether the origin may need a header to accept a viewer.
 func mayMatter(name string) bool {
-	return !isStrippedHeader(name) && !slices.Contains(irrelevantHeaders, name) && !strings.HasPrefix(name, "Sec-")
+	class := httprule.ClassOfHeader(name)
+	return class == httprule.CustomHeader || class == httprule.BrowserHeader
 }
 
 // IsCredentialHeader reports whether a header other than Cookie probably carries a viewer's credential.
@@ -59,8 +40,11 @@ func IsCredentialHeader(name string) bool {
 // IsCredential is IsCredentialHeader, but includes Cookie.
 func IsCredential(name string) bool { return name == "Cookie" || IsCredentialHeader(name) }
 
+// HasCredentialName reports whether one of the headers IsCredential.
+func HasCredentialName(names []string) bool { return slices.ContainsFunc(names, IsCredential) }
+
 // The steps in which viewer headers are added when the origin denies a request: first Origin and the site of the
-// Referer, then the full Referer, then User-Agent, and finally cookies and other credentials.
+// Referer, then the full Referer, then User-Agent, then the address, and finally cookies and other credentials.
 const (
 	originStep = 1 + iota
 	refererStep
@@ -91,30 +75,9 @@ func (r *Request) hasTruncatedReferer() bool {
 // maxExtraHeaders is the most viewer headers that are added to an origin request when it is retried after a denial.
 const maxExtraHeaders = 16
 
-// irrelevantHeaders are set by players, transports, load balancers and CDNs, and do not affect an origin's response.
-var irrelevantHeaders = []string{"Accept-Encoding", "Connection", "Keep-Alive", "Content-Length", "Content-Type",
-	"Icy-Metadata", "X-Playback-Session-Id", "X-Requested-With", "Cdn-Loop",
-	// These change with each request or hop. Those of Cloudflare, Fastly and Envoy have strippedPrefixes.
-	"X-Varnish", "X-Timer", "X-Amzn-Trace-Id", "X-Amz-Cf-Id", "X-Cloud-Trace-Context",
-	"X-Azure-Ref", "X-Azure-Requestchain", "X-Azure-Requestchainv2", "X-Appgw-Trace-Id", "X-Arr-Log-Id",
-	"Akamai-Grn", "Akamai-Origin-Hop", "X-Akamai-Request-Id", "Cdn-Requestid", "Fly-Request-Id", "X-Vercel-Id",
-	"X-Correlation-Id", "X-Unique-Id", "X-Request-Start",
-	"Transferfeatures.dlna.org", "Getcontentfeatures.dlna.org", "Transfermode.dlna.org"}
-
-// knownHeaders are ordinary browser headers whose effect on caching is understood.
-var knownHeaders = []string{
-	"Accept", "Accept-Charset", "Accept-Language", "Cookie", "Origin", "Save-Data", "User-Agent", "Via",
-}
-
-// isUnknownHeader reports whether a request header may have an effect on the response that the cache does not know.
-func isUnknownHeader(name string) bool {
-	return !slices.Contains(knownHeaders, name) && !slices.Contains(irrelevantHeaders, name) &&
-		!strings.HasPrefix(name, "Sec-")
-}
-
 // IsCustomHeader reports whether a request header is Authorization, or one that only the origin may understand.
 func IsCustomHeader(name string) bool {
-	return isUnknownHeader(name) && mayMatter(name) && name != CheckedHeader
+	return httprule.ClassOfHeader(name) == httprule.CustomHeader && name != CheckedHeader
 }
 
 // classifyHeaders removes from r.Header the headers that are not forwarded by default, and records which of them
@@ -129,10 +92,9 @@ func (r *Request) classifyHeaders() {
 		case r.IsFromPeer: // the peer has already classified them
 		case forwarded:
 			switch {
-			case slices.Contains(knownHeaders, name): // the common case
 			case IsCredentialHeader(name):
 				r.credentials = append(r.credentials, name)
-			case isUnknownHeader(name):
+			case IsCustomHeader(name):
 				r.HasUnknown = true
 			}
 		case stepOf(name) > 0:
@@ -178,6 +140,11 @@ func union(a, b []string) []string {
 // nextStep returns a copy of a denied request with the next group of viewer headers added, or nil if there is none.
 func (r *Request) nextStep() *Request {
 	for step := originStep; step <= credentialStep; step++ {
+		if step == credentialStep && r.canNameViewer() {
+			next := *r
+			next.nameViewer()
+			return &next
+		}
 		var names []string
 		for name := range r.withheld {
 			if r.Header[name] == nil && stepOf(name) == step && len(r.extra)+len(names) < maxExtraHeaders {
@@ -216,7 +183,7 @@ func (r *Request) hasNextStep() bool {
 			return true
 		}
 	}
-	return r.hasTruncatedReferer()
+	return r.hasTruncatedReferer() || r.canNameViewer()
 }
 
 // addAll takes all remaining steps at once.

@@ -43,7 +43,12 @@ type manifestRecord struct {
 	at         time.Time
 	audience   Audience
 	setsCookie bool
+	isOwn      bool // see Request.MakeOwn
 }
+
+// awaitsEdge reports whether a viewer's own fill has left the audience undecided. An anonymous fill then decides, since
+// the next viewer may be the same.
+func (r manifestRecord) awaitsEdge() bool { return r.audience == Undecided && r.isOwn }
 
 // A folder is what the files at any depth below a manifest have shown.
 type folder struct {
@@ -117,6 +122,17 @@ func (m *Memory) LearnForManifests(r *Request, res *http.Response, isListed func
 	}
 }
 
+// IsWatched reports whether a manifest above a file has looked personal, so that LearnForManifests has to see whether
+// the file needs a viewer's cookie.
+func (m *Memory) IsWatched(k keys.Key, name string) bool {
+	for dir := range m.foldersOf(name) {
+		if _, isWatched := m.folders.Get(k.Host() + dir); isWatched {
+			return true
+		}
+	}
+	return false
+}
+
 // MayNeedCookie reports whether the segments or keys of a manifest may need the cookie that it sets. Those of load
 // balancers turn out not to matter.
 func (m *Memory) MayNeedCookie(k keys.Key, name string) bool {
@@ -186,7 +202,7 @@ type Manifest struct {
 // AudienceOf decides who may have the response to r. What looks like a session is taken for one until the fills for
 // two clients agree.
 func (m *Memory) AudienceOf(r *Request, got Manifest) Audience {
-	now := manifestRecord{at: time.Now(), setsCookie: got.Header["Set-Cookie"] != nil}
+	now := manifestRecord{at: time.Now(), setsCookie: got.Header["Set-Cookie"] != nil, isOwn: r.IsMadeOwn}
 	if session := r.sessionIn(got); session != "" {
 		now.session = maphash.String(pathSeed, session)
 	}
@@ -207,7 +223,7 @@ func (m *Memory) AudienceOf(r *Request, got Manifest) Audience {
 		} else if last.audience == Undecided {
 			f.sessionsUntil = time.Time{}
 		}
-		if now.setsCookie && r.hasCredential() {
+		if now.setsCookie && r.hasKeyedOrUnkeyedCredential() {
 			f.checksUntil = now.at.Add(GroupTTL)
 		}
 		if now.setsCookie && bytes.Contains(got.Text, []byte("#EXT-X-KEY")) {

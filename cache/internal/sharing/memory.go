@@ -103,10 +103,9 @@ type Memory struct {
 	refused     *hashlru.Map[refusedViewer, refusal]
 	lastRefusal moment.Time // of those that are no probes
 
-	manifests   *hashlru.Map[string, manifestRecord] // by keys.Key.Stream
-	folders     *hashlru.Map[string, folder]
-	keyFolders  *hashlru.Map[string, string] // the folder of the playlist, by the host and path of its key
-	comparisons *hashlru.Map[comparisonKey, comparisonState]
+	manifests  *hashlru.Map[string, manifestRecord] // by keys.Key.Stream
+	folders    *hashlru.Map[string, folder]
+	keyFolders *hashlru.Map[string, string] // the folder of the playlist, by the host and path of its key
 }
 
 // NewMemory returns an empty Memory.
@@ -116,9 +115,8 @@ func NewMemory(streams *manifest.Index) *Memory {
 		groups:  hashlru.New[string, group](maxGroups), queryUntil: hashlru.New[string, time.Time](maxFiles),
 		required: hashlru.New[string, requiredHeaders](maxGroups), refused: hashlru.New[refusedViewer, refusal](maxRefused),
 		probedAt: hashlru.New[string, time.Time](maxFiles), manifests: hashlru.New[string, manifestRecord](maxFiles),
-		folders:     hashlru.New[string, folder](maxGroups),
-		keyFolders:  hashlru.New[string, string](maxGroups),
-		comparisons: hashlru.New[comparisonKey, comparisonState](maxRefused),
+		folders:    hashlru.New[string, folder](maxGroups),
+		keyFolders: hashlru.New[string, string](maxGroups),
 	}
 }
 
@@ -179,6 +177,9 @@ func (m *Memory) probablyLacksQuery(r *Request) bool {
 // lacksRequired reports whether r leaves out a header that another fill has meanwhile found to be required.
 func (m *Memory) lacksRequired(r *Request) bool {
 	return !r.IsFromPeer && slices.ContainsFunc(m.requiredFor(r).names, func(name string) bool {
+		if name == addressStep {
+			return r.canNameViewer()
+		}
 		return r.withheld[name] != nil && r.Header[name] == nil
 	})
 }
@@ -228,7 +229,7 @@ func (m *Memory) Prepare(r *Request, attempts *search.Attempts) {
 
 // reserve returns how many attempts a fill must leave for the steps after it.
 func (r *Request) reserve(attempts *search.Attempts) int {
-	if r.IsFromPeer || r.IsPersonalFill() {
+	if r.IsFromPeer || r.IsPersonalFill() || r.IsMadeOwn {
 		return 0
 	}
 	own := min(attempts.Origins(), 2) // it may be redirected to another origin, or have to fail over
@@ -262,9 +263,16 @@ func (m *Memory) Learn(r *Request, res *http.Response) (needsQuery bool) {
 	return needsQuery && !r.HasFullKey
 }
 
+// RecordServed records that the origin has served the edge's anonymous request r, which is no fill.
+func (m *Memory) RecordServed(r *Request) {
+	if !MayHaveCredential(r.Key.Query) {
+		m.update(r.Key, r.Path, func(g *group) { g.isServed, g.isPublic = true, true })
+	}
+}
+
 func (g *group) accept(r *Request, res *http.Response) {
 	g.unserved, g.needsOwn = 0, run{}
-	g.isPublic = r.IsPublic() && !r.HasFullKey && !MayHaveCredential(r.Key.Query)
+	g.isPublic = r.IsPublic() && !r.NamesViewer && !r.HasFullKey && !MayHaveCredential(r.Key.Query)
 	if !r.HasFullKey {
 		g.needsQuery = run{}
 	}
@@ -296,7 +304,7 @@ func (m *Memory) requiredFor(r *Request) requiredHeaders {
 // require records the headers with which r has been accepted. m.mu must be held.
 func (m *Memory) require(r *Request) {
 	known := m.requiredFor(r)
-	known.names = union(known.names, r.extra)
+	known.names = union(known.names, r.required())
 	if len(known.names) <= maxExtraHeaders && len(strings.Join(known.names, "")) <= maxRequiredBytes {
 		m.required.Add(r.Key.Host()+path.Dir(r.Path), known)
 	}
@@ -381,10 +389,14 @@ func (m *Memory) RecordVainPrefetch(r *Request) {
 // CanPrefetch reports whether the response to r, which no viewer has sent, will probably be of use.
 func (m *Memory) CanPrefetch(r *Request) bool {
 	g, now := m.group(r.Key, r.Path), time.Now()
-	needsViewer := len(r.extra) > 0 || m.probablyLacksQuery(r)
-	isPersonal := m.HasSessions(r.Key, r.Path) &&
-		(MayHaveCredential(r.keyedQuery()) || WithoutSession(r.Path) != r.Path)
+	needsViewer := r.AddedHeaders() > 0 || m.probablyLacksQuery(r)
+	isPersonal := m.IsOfSession(r.SharedKey, r.Path)
 	return !needsViewer && !isPersonal && !g.private.isPresumed(now) && !g.vainPrefetches.isPresumed(now)
+}
+
+// IsOfSession reports whether the URL of a file has a session that a manifest has opened for one viewer.
+func (m *Memory) IsOfSession(k keys.Key, name string) bool {
+	return m.HasSessions(k, name) && (MayHaveCredential(KeyedQuery(k)) || WithoutSession(name) != name)
 }
 
 // Describe says what is known about the file of r, for operators. It has names, but no values.
@@ -395,7 +407,7 @@ func (m *Memory) Describe(r *Request) (facts []string) {
 		}
 	}
 	add(m.NeedsQuery(r.Key, r.Path, time.Now()), "the origin needs the parameters of -cache.ignore-query")
-	add(len(r.extra) > 0, "the origin needs these headers: "+strings.Join(r.extra, ", "))
+	add(r.AddedHeaders() > 0, "the origin needs these headers: "+strings.Join(r.required(), ", "))
 	add(m.IsPrivate(r.Key, r.Path), "such files are private or refused to a fill, so each viewer's request is proxied")
 	add(m.IsForOneViewer(r.Key, r.Path), "the manifest opens a session, so each viewer's request is proxied")
 	add(m.IsPublic(r.Key, r.Path), "the origin serves such files without credentials")

@@ -3,14 +3,17 @@
 // A fill sends as little of the viewer's request as possible, so that all viewers can share the response. If the origin
 // denies it, the viewer gets closer to its own request in steps, which one [search.Attempts] limits:
 //
-//  1. The fill is repeated with more of the viewer's headers ([Memory.Repeat]). The response is shared among the
-//     viewers that send the same values.
+//  1. The fill is repeated with more of the viewer's headers, and with its address ([Memory.Repeat]). The response is
+//     shared among the viewers that send the same values of those headers.
 //  2. The lookup is repeated with the viewer's full key, which has the parameters of -cache.ignore-query.
 //  3. The viewer's own request is proxied, with all its headers and its address.
 //
 // A response such as 404 may be a denial, but is nearly always what it says. It is shared, and only a few viewers probe
 // the origin with their own requests ([Memory.Probe]). A [Memory] keeps what each step has shown about a group of
 // files, so that later requests start where the last one has ended.
+//
+// The first fill of a file that no manifest lists takes no steps, and leaves out nothing ([Request.MakeOwn]), because
+// its link may work only once. Whatever a fill has sent, the cache still has the origin judge each viewer.
 //
 // The package sends no requests and stores no responses.
 package sharing
@@ -48,12 +51,15 @@ type Request struct {
 	IsFromPeer  bool            // the client is another edge
 	IsDocument  bool            // see NewDocumentRequest
 	HasUnknown  bool            // an unrecognized header is forwarded, so the response may be personalized
+	NamesViewer bool            // it has the viewer's address, site and player; see nameViewer
+	IsMadeOwn   bool            // see MakeOwn
 	CoalesceKey string          // requests with equal values share a fill
 
 	Standing Standing              // of a checked request
 	declared *httprule.Credentials // see NewCheckedRequest
 
 	isMedia        bool        // the media rules apply
+	isTiersFill    bool        // the client is a lower tier, which asks for no viewer in particular
 	identity       string      // the Authorization and Cookie values that are always sent
 	credentials    []string    // names of the credential headers that are always sent
 	extra          []string    // names of the headers added after a denial; the response varies by them
@@ -63,6 +69,10 @@ type Request struct {
 	isDoubted      bool        // see Memory.Prepare
 	hasSkipped     bool        // it has taken several steps at once
 	hasHidden      bool        // the viewer sent headers that a fill never forwards
+
+	hasPlainUnkeyed     bool // see AssumePublic
+	hasAddedCredentials bool // see ByOwner
+	hasAddedHeaders     bool // some of those are headers
 }
 
 // An Edge describes the cache that makes a Request.
@@ -79,7 +89,7 @@ func newRequest(req *http.Request, e Edge) Request {
 		Path: req.URL.Path, ViewerHost: req.Host, Class: media.ClassOfPath(req.URL.Path), isMedia: e.IsMedia,
 		IsFromPeer: proxy.ViewerFrom(req.Context()).Peer, Client: ClientOf(req),
 	}
-	r.SharedKey = r.Key
+	r.SharedKey, r.isTiersFill = r.Key, IsFillOfTier(req)
 	if e.Keys.Host {
 		r.Host = req.Host
 	}
@@ -87,6 +97,9 @@ func newRequest(req *http.Request, e Edge) Request {
 	delete(r.Header, "Accept-Encoding")
 	return r
 }
+
+// UserAgent is that of a fill for media, unless the origin needs the viewer's.
+const UserAgent = "Weir"
 
 // noIdentity separates Authorization from Cookie in Request.identity.
 const noIdentity = "\x00"
@@ -110,9 +123,12 @@ func (m *Memory) NewRequest(req *http.Request, e Edge) Request {
 		required = m.requiredFor(&r).names
 	}
 	r.addHeaders(required)
+	if slices.Contains(required, addressStep) {
+		r.nameViewer()
+	}
 	if r.Class != media.Segment {
 		last, _ := m.manifests.Get(r.Key.Stream())
-		r.mayOpenSession = last.audience != Everyone && time.Since(last.at) < 2*personalTTL
+		r.mayOpenSession = last.audience != Everyone && !last.awaitsEdge() && time.Since(last.at) < 2*personalTTL
 	}
 	return r
 }
@@ -143,8 +159,8 @@ func (r *Request) HTTP(ctx context.Context) *http.Request {
 	}
 	switch {
 	case h["User-Agent"] != nil:
-	case r.isMedia:
-		h["User-Agent"] = []string{"Weir"}
+	case r.isMedia && !r.NamesViewer:
+		h["User-Agent"] = []string{UserAgent}
 	default:
 		h["User-Agent"] = []string{""} // suppresses the default of http.Transport
 	}
@@ -171,38 +187,55 @@ func (r *Request) CanUsePeer() bool {
 	if r.IsChecked() { // an edge without the rule would send such a header, and share the response
 		return r.isMedia || !slices.ContainsFunc(slices.Collect(maps.Keys(r.Header)), r.mayIdentify)
 	}
-	if r.Class.IsManifest() && r.IsForLeader() { // the origin may bind a session to the address of the edge
-		return false
+	if r.Class.IsManifest() && (r.mayOpenSession || r.hasKeyedOrUnkeyedCredential()) {
+		return false // the origin may bind a session to the address of the edge
 	}
 	return r.IsPublic() && !r.HasFullKey && r.Class != media.EncryptionKey
 }
 
 // keyedQuery returns the parameters of the shared key.
-func (r *Request) keyedQuery() string {
-	_, query, _ := strings.Cut(r.SharedKey.ID, "?")
-	return query
-}
+func (r *Request) keyedQuery() string { return KeyedQuery(r.SharedKey) }
 
-// IsForLeader reports whether the request may have a credential, and so goes with its leader's address. Such a request
+// IsForLeader reports whether the request goes with its leader's address, as any with a credential does. Such a request
 // is not repeated unchanged for that viewer, since the credential may be valid only once.
 func (r *Request) IsForLeader() bool {
-	return r.IsChecked() || r.IsPersonalFill() || r.mayOpenSession || r.hasCredential()
+	return r.IsChecked() || r.IsPersonalFill() || r.NamesViewer || r.mayOpenSession || r.hasCredential()
 }
 
 // MayOpenSession reports whether the request has its leader's address because the manifest has looked personal.
 func (r *Request) MayOpenSession() bool { return r.mayOpenSession }
 
 func (r *Request) hasCredential() bool {
-	return r.hasCredentialHeader() || MayHaveCredential(r.Key.Query)
+	if r.hasPlainUnkeyed && !r.HasFullKey {
+		return r.HasKeyedCredential()
+	}
+	return r.HasCredentialHeader() || MayHaveCredential(r.Key.Query)
+}
+
+var knownCredentials = (httprule.Token | httprule.Session).Filter()
+
+// AssumePublic applies the operator's permission to the parameters of the option unkeyed. The fill counts as anonymous
+// with them, unless one is named like a credential.
+func (r *Request) AssumePublic() {
+	r.hasPlainUnkeyed = !slices.ContainsFunc(r.unkeyedParameters(), func(pair string) bool {
+		name, _, _ := strings.Cut(pair, "=")
+		return knownCredentials.Has(pair) || httprule.SuggestsCredential(name)
+	})
 }
 
 // HasKeyedCredential reports whether only viewers with the same credential may share the response.
 func (r *Request) HasKeyedCredential() bool {
-	_, keyed, _ := strings.Cut(r.Key.ID, "?")
-	return !r.IsChecked() && (r.hasCredentialHeader() || MayHaveCredential(keyed))
+	return !r.IsChecked() && (r.HasCredentialHeader() || MayHaveCredential(KeyedQuery(r.Key)))
 }
 
-func (r *Request) hasCredentialHeader() bool {
+// hasKeyedOrUnkeyedCredential is hasCredential without the ignored parameters that MakeOwn has added.
+func (r *Request) hasKeyedOrUnkeyedCredential() bool {
+	return r.HasKeyedCredential() || (!r.hasPlainUnkeyed && MayHaveCredential(r.SharedKey.Query))
+}
+
+// HasCredentialHeader reports whether the request has a credential in a header by default, or because the origin
+// requires it.
+func (r *Request) HasCredentialHeader() bool {
 	hasHeader := slices.ContainsFunc(r.extra, func(name string) bool {
 		return IsCredential(name) && r.Header[name] != nil
 	})
@@ -217,12 +250,12 @@ func (r *Request) IsOwn() bool {
 
 // MayBePersonal reports whether the origin gets a header by which it may identify the viewer.
 func (r *Request) MayBePersonal() bool {
-	if r.IsChecked() {
+	if r.IsChecked() || (r.IsMadeOwn && r.isMedia) { // the origin confirms such a response for each viewer
 		return false
 	}
 	for name := range r.Header {
 		isRepeated := slices.Contains(r.extra, name) && !IsCredential(name)
-		if !isRepeated && (name == "Cookie" || isUnknownHeader(name)) {
+		if !isRepeated && (name == "Cookie" || IsCustomHeader(name)) {
 			return true
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy"
 )
 

@@ -14,7 +14,7 @@ import (
 
 	"go.uber.org/zap"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/sys/host"
@@ -53,10 +53,12 @@ type Disk struct {
 	backlog  writeRetryBacklog
 	tempTag  string                    // identifies this process's temporary files
 	found    func(MetadataRecord, int) // see Run
-	opened   time.Time
-	scanned  chan struct{} // closed when the startup scan is complete
-	closed   atomic.Bool   // Run has returned, and the directory is no longer modified
-	isAbsent atomic.Bool   // see DiskOptions.Mounted
+	scanned  chan struct{}             // closed when the startup scan is complete
+	closed   atomic.Bool               // Run has returned, and the directory is no longer modified
+	isAbsent atomic.Bool               // see DiskOptions.Mounted
+
+	released     <-chan struct{}  // closed when the old process of an upgrade no longer writes to the directory
+	scanDeadline func() time.Time // of AwaitScan; the first call sets it
 
 	estimate    *popularity.Estimate // nil with 2Q and LRU
 	victimScore atomic.Uint64        // a float64; see isWorthWriting
@@ -148,11 +150,13 @@ func OpenDisk(o DiskOptions) (*Disk, error) {
 		o.Wanted = func(MetadataRecord) bool { return false }
 	}
 	d := &Disk{
-		o: o, opened: time.Now(), tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
+		o: o, tempTag: rand.Text(), stubs: newStubTable(), scanned: make(chan struct{}),
 		files: diskInventory{
 			objects: map[uint64]*diskObject{}, addedDuringScan: map[uint64]struct{}{}, evicted: map[chunkFileID]bool{},
 		},
 	}
+	d.released = o.Estate.CacheReleased()
+	d.scanDeadline = sync.OnceValue(func() time.Time { return time.Now().Add(scanWaitTimeout) })
 	if o.Policy == popularityPolicy {
 		d.estimate, o.RAM.hasDisk = o.RAM.estimate, true
 		d.estimate.AddCapacity(o.Limit)
@@ -227,7 +231,7 @@ func (d *Disk) lockDir() error {
 // After that the Disk only reads, because another process may own the directory.
 func (d *Disk) Run(ctx context.Context, found func(MetadataRecord, int)) error {
 	d.found = found
-	proxy.Wait(ctx, d.o.Estate.Released())
+	proxy.Wait(ctx, d.released)
 	if !d.awaitDir(ctx) {
 		d.closed.Store(true)
 		return nil
@@ -295,10 +299,12 @@ func (d *Disk) hasQueueRoom() bool {
 	return !paused && !d.work.closing && len(d.work.queue) < diskQueueLen/2 && d.work.queuedBytes <= d.o.Queue/2
 }
 
-// Update schedules writing an object's changed metadata to disk.
-func (d *Disk) Update(m MetadataRecord) {
+// Refresh schedules writing an object's changed metadata to disk. It asks for the current one under its lock, so that
+// concurrent changes cannot overtake each other.
+func (d *Disk) Refresh(current func() MetadataRecord) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	m := current()
 	if o := d.files.objects[m.Stored().ID]; o != nil {
 		d.setMeta(o, m)
 	}

@@ -69,6 +69,7 @@ func (d *Disk) tryWrite(l writeBacklogEntry, c *Chunk) {
 			d.backlog.unwritten.Add(-1)
 		}
 	})
+	d.Refresh(l.o.Record) // a change since the first call has found no object to update
 }
 
 // postpone adds a rejected chunk to the backlog, or counts it as lost if the backlog does not accept it.

@@ -66,3 +66,13 @@ func (d *Disk) createEvicting(f *chunkFile, h *fileHeader, head, body []byte) er
 	}
 	return err
 }
+
+// Save is like the function Save for a file in the directory of the disk tier. On a full disk, it evicts chunks first.
+func (d *Disk) Save(file string, v any) error {
+	const room = 1 << 20
+	err := Save(file, v)
+	for i := 0; i < maxFullRetries && host.IsDiskFull(err) && d.shed(room<<i) > 0; i++ {
+		err = Save(file, v)
+	}
+	return err
+}

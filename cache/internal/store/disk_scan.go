@@ -17,27 +17,20 @@ import (
 // scanBatch is the number of directory entries read per call.
 const scanBatch = 1024
 
-// scanWaitTimeout is how long after startup a miss waits for the directory scan, which usually ends sooner. Without the
-// wait, everything that is being watched would be fetched from the origin again.
+// scanWaitTimeout is how long misses wait for the directory scan, which usually ends sooner. Without the wait,
+// everything that is being watched would be fetched from the origin again.
 const scanWaitTimeout = time.Second
 
-// AwaitScan waits for the startup scan, but only during the first second after OpenDisk. It returns true if the scan
-// finished during the call, so that a lookup should be repeated.
+// AwaitScan waits for the startup scan, and reports whether it is complete. In an upgrade, that includes the wait for
+// the old process to release the directory. All calls share one timeout, which begins with the first, so that a large
+// directory or a hung old process delays only the misses of one second.
 func (d *Disk) AwaitScan(ctx context.Context) bool {
-	left := scanWaitTimeout - time.Since(d.opened)
-	if left <= 0 || d.IsScanned() {
-		return false
+	if left := time.Until(d.scanDeadline()); left > 0 {
+		ctx, cancel := context.WithTimeout(ctx, left)
+		defer cancel()
+		proxy.Wait(ctx, d.scanned)
 	}
-	if !proxy.IsClosed(d.o.Estate.Released()) {
-		return false // the previous process still owns the directory
-	}
-	select {
-	case <-d.scanned:
-		return true
-	case <-time.After(left):
-	case <-ctx.Done():
-	}
-	return false
+	return d.IsScanned()
 }
 
 // measure sums the sizes of all files before anything is written, and deletes leftover temporary files.
@@ -273,7 +266,7 @@ func (d *Disk) register(o *diskObject) bool {
 	for _, f := range o.files {
 		d.files.unscanned = max(0, d.files.unscanned-f.weight)
 		d.files.bytes += f.weight
-		if d.estimate != nil && !traitsOf(o.meta).IsLive {
+		if d.estimate != nil && !o.meta.Traits().IsLive {
 			d.estimate.Restore(popularityKey(o.meta, f.n))
 		}
 	}

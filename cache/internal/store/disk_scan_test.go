@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -42,6 +43,50 @@ func TestDiskScanMany(t *testing.T) {
 	if len(r.found) != files || r.Used() != files*2*diskBlock {
 		t.Errorf("found %d, used = %d, want %d and %d", len(r.found), r.Used(), files, files*2*diskBlock)
 	}
+}
+
+// startSuccessorDisk runs a Disk in a directory with one file, which an old process holds until release is called.
+func startSuccessorDisk(t *testing.T) (d *Disk, release func()) {
+	dir := t.TempDir()
+	writeSmallFiles(t, dir, 1)
+	d, err := OpenDisk(DiskOptions{Dir: dir, Limit: 1 << 30, Policy: "lru", Log: proxytest.Logger(t),
+		New: newTestRecord, Hash: xxhash.Sum64String})
+	proxytest.Must(t, err)
+	released := make(chan struct{})
+	d.released = released
+	var running sync.WaitGroup
+	running.Go(func() { d.Run(t.Context(), func(MetadataRecord, int) {}) })
+	t.Cleanup(running.Wait)
+	return d, func() { close(released) }
+}
+
+func TestMissWaitsForTheOldProcess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, release := startSuccessorDisk(t)
+		<-time.After(10 * scanWaitTimeout) // the other parts start slowly
+		time.AfterFunc(scanWaitTimeout/2, release)
+		if !d.AwaitScan(t.Context()) || d.Used() == 0 {
+			t.Error("a miss has not waited for the file on disk")
+		}
+		if !d.AwaitScan(t.Context()) {
+			t.Error("a lookup that the end of the scan has overtaken is not repeated")
+		}
+	})
+}
+
+func TestHungOldProcessDelaysMissesOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, _ := startSuccessorDisk(t)
+		began := time.Now()
+		for range 3 {
+			if d.AwaitScan(t.Context()) {
+				t.Error("the directory was scanned before its release")
+			}
+		}
+		if waited := time.Since(began); waited != scanWaitTimeout {
+			t.Errorf("three misses have waited %v, want %v", waited, scanWaitTimeout)
+		}
+	})
 }
 
 func BenchmarkDiskScan(b *testing.B) {

@@ -16,11 +16,13 @@ import (
 const syncTimeout = 5 * time.Second
 
 // SyncRemovals waits until the files that have been removed so far are deleted, and flushes their directories, so that
-// a power loss cannot bring a purged object back.
-func (d *Disk) SyncRemovals(ctx context.Context) {
+// a power loss cannot bring a purged object back. It reports whether that has succeeded.
+func (d *Disk) SyncRemovals(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
-	for d.isRemoving() && !d.Paused() && proxy.Sleep(ctx, time.Millisecond) {
+	isSynced := !d.Paused()
+	for isSynced && d.isRemoving() {
+		isSynced = proxy.Sleep(ctx, time.Millisecond) && !d.Paused()
 	}
 	var unsynced [256]bool
 	d.locked(func() { unsynced, d.work.unsynced = d.work.unsynced, unsynced })
@@ -31,8 +33,10 @@ func (d *Disk) SyncRemovals(ctx context.Context) {
 		err := osfile.SyncDir(filepath.Join(d.o.Dir, fmt.Sprintf("%02x", i)))
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			d.ReportError(err)
+			isSynced = false
 		}
 	}
+	return isSynced
 }
 
 func (d *Disk) isRemoving() bool {

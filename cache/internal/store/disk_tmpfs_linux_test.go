@@ -76,3 +76,17 @@ func TestDiskReadOnly(t *testing.T) {
 		expectMarkAfterRestart(t, dir, m.ID, 3, "new").stop()
 	})
 }
+
+func TestSaveMakesRoom(t *testing.T) {
+	dir := mountTmpfs(t, "4m")
+	synctest.Test(t, func(t *testing.T) {
+		r := startDisk(t, DiskOptions{Dir: dir})
+		r.mustWrite(diskMetaOf(newDiskID()), 0, make([]byte, 1<<20))
+		os.WriteFile(filepath.Join(dir, "other"), make([]byte, 4<<20), 0o600) // as much as fits
+		file := filepath.Join(dir, "purges")
+		if Save(file, "list") == nil {
+			t.Fatal("the disk is not full")
+		}
+		proxytest.Must(t, r.Save(file, "list"))
+	})
+}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy"
 )
 
@@ -162,8 +162,9 @@ func (d *Disk) resolveEvicted(s diskFileRef) *chunkFile {
 	return nil
 }
 
-// findEvicted returns the file of an evicted chunk. It is nil if the object is unloaded, or if the file has been deleted
-// since the eviction. Its bytes must then not be subtracted again, and its name may already belong to a new file.
+// findEvicted returns the file of an evicted chunk. It is nil if the object is unloaded, or if the file has been
+// deleted since the eviction. Its bytes must then not be subtracted again, and its name may already belong to a new
+// file.
 func (d *Disk) findEvicted(c chunkFileID) (f *chunkFile, isUnloaded bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

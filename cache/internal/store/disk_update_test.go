@@ -183,3 +183,5 @@ func TestDiskUpdateImpossible(t *testing.T) {
 		t.Errorf("%v is left", files)
 	}
 }
+
+func (d *Disk) Update(m MetadataRecord) { d.Refresh(func() MetadataRecord { return m }) }

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/traffic/uplink"
+	"weir/proxy"
 )
 
 // A Fill writes a response body, or one slice of it, into an Object. It outlives the request that started it, but a
@@ -27,7 +27,7 @@ type Fill struct {
 	isHead    bool // it closes the hole of a chunk; see startHead
 
 	// These are guarded by o.mu.
-	demand       *uplink.Demand // of the origin request; may be nil
+	demand       *proxy.Demand // of the origin request; may be nil
 	hasHadReader bool
 	leftAt       time.Time // when a reader gave up before the end of its range; zero once there is another
 
@@ -148,8 +148,8 @@ func (b *Fill) checkEOF(body io.Reader) error {
 }
 
 // Reserve allocates the first chunk. If it succeeds, the object may be published to viewers.
-func (b *Fill) Reserve(ctx context.Context) error {
-	b.demand = uplink.DemandOf(ctx) // there are no readers yet
+func (b *Fill) Reserve(ctx context.Context, demand *proxy.Demand) error {
+	b.demand = demand // there are no readers yet
 	_, err := b.buffer(ctx)
 	b.published = err == nil
 	return err

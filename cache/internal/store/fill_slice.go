@@ -2,10 +2,9 @@ package store
 
 import (
 	"context"
-	"io"
 	"slices"
 
-	"weir/proxy/traffic/uplink"
+	"weir/proxy"
 )
 
 // On a slow link, a slice may begin in the middle of a chunk, so that the requested bytes come first. The chunk then
@@ -46,7 +45,7 @@ func (o *Object) newSlice(from, to int64, fetch SliceFetcher) *Fill {
 	to = o.gapEnd(int(from/m.Chunk), (to+unit-1)/unit*unit)
 	to = min((to+m.Chunk-1)/m.Chunk*m.Chunk, m.Size)
 	from = o.tiers.SliceStart(from, m.Chunk)
-	return &Fill{From: from, To: to, Partial: true, Fetch: fetch, demand: new(uplink.Demand)}
+	return &Fill{From: from, To: to, Partial: true, Fetch: fetch, demand: new(proxy.Demand)}
 }
 
 // start attaches the fill of a slice to o, and runs it. It returns false if the cache has stopped. o.mu must be held.
@@ -56,7 +55,7 @@ func (b *Fill) start(o *Object) bool {
 		fetch = o.readPart
 	}
 	b.begin(o)
-	run := func(ctx context.Context) { b.End(fetch(uplink.WithDemand(ctx, b.demand), b.From, b.To, b.Run)) }
+	run := func(ctx context.Context) { b.End(fetch(ctx, Slice{b.From, b.To, b.demand, b.Run})) }
 	if !o.tiers.Home.Spawn(run) {
 		o.fills = o.fills[:len(o.fills)-1]
 		return false
@@ -68,7 +67,7 @@ func (b *Fill) start(o *Object) bool {
 func (b *Fill) startHead() {
 	head := &Fill{
 		From: b.From - b.From%b.o.meta().Chunk, To: b.From, Partial: true, Fetch: b.Fetch,
-		demand: new(uplink.Demand), isHead: true, hasHadReader: true, c: b.c,
+		demand: new(proxy.Demand), isHead: true, hasHadReader: true, c: b.c,
 	}
 	if head.start(b.o) { // it first takes o.mu
 		head.n, b.c = b.n, nil
@@ -89,7 +88,7 @@ func (o *Object) Prefetch(from, to int64) bool {
 			continue
 		}
 		b := o.newSlice(at, to, nil)
-		b.demand = uplink.Background()
+		b.demand = proxy.BackgroundDemand()
 		b.demand.IsPrefetch = true
 		return b.start(o)
 	}
@@ -114,6 +113,6 @@ func (o *Object) gapEnd(n int, to int64) int64 {
 }
 
 // readPart is the default SliceFetcher.
-func (o *Object) readPart(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error {
-	return o.tiers.Home.ReadPart(ctx, o.info, from, to, read)
+func (o *Object) readPart(ctx context.Context, s Slice) error {
+	return o.tiers.Home.ReadPart(ctx, o.info, s)
 }

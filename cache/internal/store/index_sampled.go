@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"sync"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"testing"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy/proxytest/audience"
 )
 

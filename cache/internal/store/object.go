@@ -11,7 +11,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 	"weir/proxy"
 )
 
@@ -76,7 +76,7 @@ func (o *Object) Init(t *Tiers, info MetadataProvider, name string) {
 	m := info.Record().Stored()
 	o.tiers, o.info, o.id, o.readers.idleSince = t, info, m.ID, m.Answered
 	o.hash = xxhash.Sum64String(name)
-	o.keyHash, o.traits = xxhash.Sum64String(m.Key), traitsOf(info.Record())
+	o.keyHash, o.traits = xxhash.Sum64String(m.Key), info.Record().Traits()
 }
 
 // Record implements ChunkOwner.

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"compress/gzip"
 	"context"
-	"io"
 	"sync"
 	"time"
 )
@@ -75,31 +74,31 @@ func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	}
 }
 
-// gzipWriters holds *gzip.Writer, of which each has 800 KiB of tables.
-var gzipWriters = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+// These hold *gzip.Writer, of which each has 800 KiB of tables. Level 2 compresses a long playlist or MPD in half the
+// time of the default level, to 3 to 8% more bytes.
+var (
+	gzipWriters     = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
+	fastGzipWriters = sync.Pool{New: func() any {
+		z, _ := gzip.NewWriterLevel(nil, 2) // fails only for an invalid level
+		return z
+	}}
+)
+
+// minFastGzipSize is the size from which an object is compressed by fastGzipWriters.
+const minFastGzipSize = 64 << 10
 
 // compress compresses the bytes of r into a new chunk. It returns nil on a read error, or if no chunk is available
 // without waiting.
 func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 	var b bytes.Buffer
-	z := gzipWriters.Get().(*gzip.Writer)
-	defer gzipWriters.Put(z)
-	z.Reset(&b)
-	for {
-		p, err := r.Next(ctx)
-		if err != nil {
-			return nil
-		}
-		if p.N == 0 {
-			break
-		}
-		err = p.copyTo(z)
-		p.Close()
-		if err != nil {
-			return nil
-		}
+	writers := &gzipWriters
+	if o.size() >= minFastGzipSize {
+		writers = &fastGzipWriters
 	}
-	if z.Close() != nil || int64(b.Len()) > max(o.tiers.Slice, MinChunk) {
+	z := writers.Get().(*gzip.Writer)
+	defer writers.Put(z)
+	z.Reset(&b)
+	if r.copyTo(ctx, z) != nil || z.Close() != nil || int64(b.Len()) > max(o.tiers.Slice, MinChunk) {
 		return nil
 	}
 	c, _ := o.tiers.RAM.TryAlloc(b.Len(), 0, 0)
@@ -109,15 +108,6 @@ func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 		c.Unpin()
 	}
 	return c
-}
-
-func (p *ReadResult) copyTo(w io.Writer) error {
-	if p.File != nil {
-		_, err := io.CopyN(w, p.File, p.N)
-		return err
-	}
-	_, err := w.Write(p.Bytes)
-	return err
 }
 
 // dropGzip frees the gzip variant. mu must be held.

@@ -6,23 +6,15 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
-	"weir/cache/internal/popularity"
+	"weir/cache/internal/store/popularity"
 )
 
 // This file applies the popularity policy: objects count their requests, RAM ranks its chunks, and a full disk admits
 // only some. With another policy there is no estimate, and the disk admits everything.
 
-// traitsOf returns the traits of a record, if it has any.
-func traitsOf(m MetadataRecord) popularity.Traits {
-	if r, ok := m.(popularity.TraitsProvider); ok {
-		return r.Traits()
-	}
-	return popularity.Traits{}
-}
-
 // popularityKey returns the key of chunk n of an object. It stays the same when the object is fetched again.
 func popularityKey(m MetadataRecord, n int) popularity.Key {
-	return popularity.KeyOf(xxhash.Sum64String(m.Stored().Key), n, traitsOf(m))
+	return popularity.KeyOf(xxhash.Sum64String(m.Stored().Key), n, m.Traits())
 }
 
 func (o *Object) popularityKey(n int) popularity.Key { return popularity.KeyOf(o.keyHash, n, o.traits) }

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"weir/proxy/traffic/uplink"
+	"weir/proxy"
 )
 
 // A Reader reads a byte range of an object, which may still be filling. It is not safe for concurrent use.
@@ -35,8 +35,16 @@ type Reader struct {
 	isAwaitingSlices bool // it counts in RAM.awaitingSlices
 }
 
+// A Slice is the bytes [From, To) of an object, which a fill needs from the origin.
+type Slice struct {
+	From, To int64
+	Demand   *proxy.Demand
+	// Read consumes the bytes. Its context is canceled if the origin stalls.
+	Read func(context.Context, io.Reader) error
+}
+
 // A SliceFetcher is CacheCallbacks.ReadPart for one object.
-type SliceFetcher func(ctx context.Context, from, to int64, read func(context.Context, io.Reader) error) error
+type SliceFetcher func(ctx context.Context, s Slice) error
 
 // A ReadResult is the next data from a Reader: either Bytes from a pinned chunk, or N bytes from the current position
 // of File. It must be closed.
@@ -56,6 +64,36 @@ func (p *ReadResult) Close() {
 	}
 	if p.File != nil {
 		p.File.Close() //nolint:errcheck // read-only
+	}
+}
+
+func (p *ReadResult) copyTo(w io.Writer) error {
+	if p.File != nil {
+		_, err := io.CopyN(w, p.File, p.N)
+		return err
+	}
+	_, err := w.Write(p.Bytes)
+	return err
+}
+
+// CopyTo writes the whole body to w.
+func (o *Object) CopyTo(ctx context.Context, w io.Writer) error {
+	r := o.NewReader(0, -1)
+	defer r.Close()
+	return r.copyTo(ctx, w)
+}
+
+func (r *Reader) copyTo(ctx context.Context, w io.Writer) error {
+	for {
+		p, err := r.Next(ctx)
+		if err != nil || p.N == 0 {
+			return err
+		}
+		err = p.copyTo(w)
+		p.Close()
+		if err != nil {
+			return err
+		}
 	}
 }
 
@@ -143,7 +181,10 @@ func (o *Object) size() int64 { return o.meta().Size }
 
 // Next returns the data at the reader's position, waiting for a fill or starting one if necessary. At the end of the
 // range it returns a result with N == 0.
-func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
+func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) { return r.NextOrWait(ctx, nil) }
+
+// NextOrWait is Next, but calls onWait once before it waits, with the object locked. onWait may be nil.
+func (r *Reader) NextOrWait(ctx context.Context, onWait func(offset int64)) (p ReadResult, err error) {
 	o := r.o
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -169,6 +210,10 @@ func (r *Reader) Next(ctx context.Context) (p ReadResult, err error) {
 			}
 		}
 		r.Waited = true
+		if onWait != nil {
+			onWait(r.off)
+			onWait = nil
+		}
 		if err := o.wait(ctx); err != nil {
 			return ReadResult{}, err
 		}
@@ -242,7 +287,7 @@ func (r *Reader) ensureFill(m *BaseMetadata) error {
 		r.Fetched = true
 		b := o.newSlice(r.off, r.sliceEnd(m), r.Fetch)
 		if r.IsWarming {
-			b.demand = uplink.Background()
+			b.demand = proxy.BackgroundDemand()
 		}
 		if !b.start(o) {
 			return ErrGone

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"io"
+	"os"
 )
 
 // maxLoadSize is the largest chunk that a read loads back into RAM. Opening a file costs more than copying this many
@@ -31,6 +32,35 @@ func (r *Reader) nextOnDisk(n int, m *BaseMetadata) (ReadResult, bool) {
 		c.Unpin()
 	}
 	return ReadResult{}, false
+}
+
+// IsOneFile reports whether m is the current metadata, and a Reader would return the whole body as one file.
+func (o *Object) IsOneFile(m *BaseMetadata) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.isOneFile(m)
+}
+
+func (o *Object) isOneFile(m *BaseMetadata) bool {
+	if o.invalid || o.meta() != m || m.Size <= maxLoadSize || m.Size > m.Chunk {
+		return false
+	}
+	s := o.peek(0)
+	return s.disk && s.ram == nil && !s.loading
+}
+
+// OpenFile returns the body if IsOneFile, and otherwise or after a read error nil. It waits for the disk, but never for
+// a fill. The file is positioned at the body, and must be closed.
+func (o *Object) OpenFile(m *BaseMetadata) *os.File {
+	r := o.NewReader(0, -1)
+	defer r.Close()
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if !o.isOneFile(m) {
+		return nil
+	}
+	p, _ := r.nextOnDisk(0, m)
+	return p.File
 }
 
 // attachLoaded adds a chunk that was read from disk to the object, and unpins it. mu must be held, and is released

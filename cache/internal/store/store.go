@@ -18,11 +18,18 @@
 // lock is held over I/O, and no lock of a tier while a ChunkOwner is called.
 package store
 
-import "time"
+import (
+	"time"
+
+	"weir/cache/internal/store/popularity"
+)
 
 // A MetadataRecord is the immutable metadata of an object: a struct that embeds BaseMetadata and adds the caller's own
 // fields. An update creates a new MetadataRecord. It is stored in each of the object's files.
-type MetadataRecord interface{ Stored() *BaseMetadata }
+type MetadataRecord interface {
+	Stored() *BaseMetadata
+	Traits() popularity.Traits
+}
 
 // BaseMetadata is the part of a MetadataRecord that describes how the object is stored. Its JSON names are part of the
 // file format.
@@ -37,6 +44,9 @@ type BaseMetadata struct {
 
 // Stored implements MetadataRecord.
 func (m *BaseMetadata) Stored() *BaseMetadata { return m }
+
+// Traits returns none. A record that embeds m may know more.
+func (*BaseMetadata) Traits() popularity.Traits { return popularity.Traits{} }
 
 // ChunkLen returns the length of chunk n when it is complete. If the object's size is unknown, that is the full chunk
 // size.

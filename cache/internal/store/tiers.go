@@ -2,7 +2,6 @@ package store
 
 import (
 	"context"
-	"io"
 	"sync"
 	"sync/atomic"
 )
@@ -28,9 +27,8 @@ type CacheCallbacks interface {
 	// Release calls unload, which replaces the object with a stub, and removes the object from lookups if that
 	// succeeds. It reports whether it did.
 	Release(info MetadataProvider, unload func() bool) bool
-	// ReadPart fetches the bytes [from, to) of an object and passes them to read. The context passed to read is
-	// canceled if the origin stalls.
-	ReadPart(ctx context.Context, info MetadataProvider, from, to int64, read func(context.Context, io.Reader) error) error
+	// ReadPart fetches a slice of an object, and passes its bytes to s.Read.
+	ReadPart(ctx context.Context, info MetadataProvider, s Slice) error
 	// Spawn runs work in a goroutine that outlives the current request. It returns false during shutdown.
 	Spawn(work func(context.Context)) bool
 }

@@ -54,7 +54,7 @@ helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version | replace "+" "_" }}
 {{/* A hash of the flags that are not known to reload, and of the chart's version, which stands for its defaults. */}}
 {{- define "weir.restartChecksum" -}}
 {{- $flags := include "weir.flags" . | fromJson }}
-{{- $reloads := `^(origin(\.bandwidth)?|(splitter\.)?(source|push)|abr|rule|m3u|timeshift(\.export)?|log\.level|admission\..*|cache\.(media|frozen|stalled-playlist|prefetch|cookies))$` }}
+{{- $reloads := `^(origin(\.bandwidth)?|source|push|abr|rule|m3u|timeshift(\.export)?|log\.level|admission\..*|cache\.(media|stalled-playlist|prefetch|cookies))$` }}
 {{- $restarts := `^admission\.(ban|cluster)$` }}
 {{- range $key := keys $flags }}
   {{- if and (regexMatch $reloads $key) (not (regexMatch $restarts $key)) }}

@@ -3,7 +3,7 @@
 {{- /* The command line would silently override these. */}}
 {{- $owners := dict "rtsp" "ports" "http" "ports" "cache.dir" "diskCache" "cache.disk" "diskCache"
   "timeshift.dir" "timeshift" "timeshift.disk" "timeshift" "webrtc" "webrtc" "webrtc.address" "webrtc"
-  "drain.delay" "drain" "drain.notice" "drain" "drain.timeout" "drain"
+  "drain.delay" "drain" "drain.timeout" "drain"
   "admin.token" "existingSecret" "admin.metrics-token" "existingSecret" "cluster.key-file" "existingSecret" }}
 {{- range include "weir.ports" . | fromYamlArray }}{{ $_ := set $owners .flag "ports" }}{{ end }}
 {{- range $flag, $_ := $flags }}
@@ -12,6 +12,17 @@
   {{- else if regexMatch `^(admin|cluster\.(listen|advertise|name))$` $flag }}
     {{- fail (printf "config cannot set %s: the chart sets it for each pod" $flag) }}
   {{- end }}
+{{- end }}
+
+{{- /* Only the operator can weigh lost revocations against a StatefulSet. */}}
+{{- $hasLinks := or (get $flags "admission.keys") (get $flags "admission.jwt") }}
+{{- range .Values.env }}
+  {{- $hasLinks = or $hasLinks (has .name (list "WEIR_ADMISSION_KEYS" "WEIR_ADMISSION_JWT")) }}
+{{- end }}
+{{- $isDecided := or (kindIs "bool" (.Values.stateVolume).enabled) (eq (include "weir.kind" .) "StatefulSet") }}
+{{- if and $hasLinks (not $isDecided) }}
+  {{- fail (print "with signed links, set stateVolume.enabled: true keeps revocations on a volume and makes the "
+    "workload a StatefulSet; false loses them if all pods are deleted at once") }}
 {{- end }}
 
 {{- /* A cluster's label may have 64 bytes. */}}
@@ -25,7 +36,7 @@
   {{- $_ := set $defaults "source-file" "/var/lib/weir/sources" }}
 {{- else if .Values.timeshift.enabled }}
   {{- $_ := set $defaults "source-file" "/var/lib/weir-timeshift/sources" }}
-{{- else if not (hasKey $flags "splitter.source-file") }}
+{{- else }}
   {{- $_ := set $defaults "source-file" "/var/lib/weir-state/sources" }}
 {{- end }}
 {{- if not .Values.hostNetwork }}

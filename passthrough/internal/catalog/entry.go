@@ -38,6 +38,8 @@ type Entry struct {
 	StripsPrefix bool // the origin's paths lack the prefix of the pool
 	AllowsWrites bool // every client's writes get the edge's credentials
 
+	Fallback string // the rooted name of a folder's page for the paths that nothing has; may be empty
+
 	PageURL, SWFURL string // see proxy.Link
 
 	Bucket    *s3.Bucket    // signs its requests; nil without the option s3

@@ -78,7 +78,8 @@ type OriginsFlag struct{ *ListFlag }
 
 // Options implements [pathrule.Flag].
 func (OriginsFlag) Options() pathrule.Options {
-	return (&optionReader{entry: &Entry{}}).originOptions()
+	r := optionReader{entry: &Entry{}}
+	return r.originOptions(r.sourceOptions())
 }
 
 // A SourcesFlag is the ListFlag of -source.

@@ -54,7 +54,8 @@ func (r *optionReader) sourceOptions() pathrule.Options {
 	return all
 }
 
-func (r *optionReader) originOptions() pathrule.Options {
+// originOptions returns the options of an origin, which include some of sourceOptions.
+func (r *optionReader) originOptions(ofSource pathrule.Options) pathrule.Options {
 	c := r.entry
 	return slices.Concat(pathrule.Options{
 		{Name: "weight", Value: pathrule.Count(&c.Weight, maxWeight), Arg: "N"},
@@ -65,17 +66,22 @@ func (r *optionReader) originOptions() pathrule.Options {
 		},
 		{Name: "strip", Kind: pathrule.Switch, Value: pathrule.Bool(&c.StripsPrefix), Help: "remove that prefix"},
 		{
+			Name: "fallback", Value: pathrule.Func(c.setFallback), Arg: "/FILE",
+			Help: "a folder's page for paths that nothing has",
+		},
+		{
 			Name: "writes", Kind: pathrule.Switch, Value: pathrule.Bool(&c.AllowsWrites),
 			Help: "any client's writes get the edge's credentials",
 		},
 		{Name: "s3", Value: pathrule.Func(c.setBucket), Arg: "REGION", Help: "sign for a private bucket"},
 		{Name: "proxy", Kind: pathrule.Switch, Value: pathrule.Func(c.setProxy), Help: "use HTTP(S)_PROXY"},
-	}, r.sourceOptions().Select("max", "ca", "fingerprint", "header", "probe", "page-url", "swf-url"))
+	}, ofSource.Select("max", "ca", "fingerprint", "header", "probe", "page-url", "swf-url"))
 }
 
 // options returns the options of a role. Those of the other roles fail with an explanation.
 func (r *optionReader) options(as role) pathrule.Options {
-	ofOrigin, ofSource := r.originOptions(), r.sourceOptions()
+	ofSource := r.sourceOptions()
+	ofOrigin := r.originOptions(ofSource)
 	switch as {
 	case originRole:
 		return ofOrigin.Rejecting(ofSource, "only valid for -source")
@@ -90,7 +96,10 @@ func (r *optionReader) options(as role) pathrule.Options {
 func (c *Entry) readOptions(text string, as role) []error {
 	c.Probe = c.defaultProbe(as)
 	r := optionReader{entry: c}
-	problems := r.options(as).Parse(text)
+	var problems []error
+	if text != "" { // the tables cost more than all the rest of a source
+		problems = r.options(as).Parse(text)
+	}
 	c.Max, c.Variants, c.Always = r.config.Max, r.config.Variants, c.Always || r.config.Always
 	c.PageURL, c.SWFURL = r.config.PageURL, r.config.SWFURL
 	c.AllowsWrites = c.AllowsWrites || r.config.AllowsWrites

@@ -1,6 +1,7 @@
 package consistency
 
 import (
+	"bytes"
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
@@ -21,7 +22,8 @@ import (
 
 // An origin to which an encoder has moved starts a playlist of its own. Unlike a replica that lags, it has no media
 // from before the old playlist stopped. Its segments then get the next numbers of the old one. A playlist that
-// continues the last served segment has not moved, whatever its origin and its discontinuities.
+// continues the last served segment has not moved, whatever its origin and its discontinuities. For an origin that was
+// already running with its own numbers, see packager.go.
 
 const (
 	// dateMargin allows for HTTP dates, which have whole seconds.
@@ -40,7 +42,14 @@ const (
 	mayFollow                    // it has just begun, but the other one may still advance
 	renumbered                   // it follows the other one
 	leftBehind                   // the stream has moved on since it was written
+	awaited                      // another rendition or edge has moved the stream, and it cannot follow yet
 )
+
+// isUnusable reports whether the numbers of m mean nothing to viewers.
+func (m *Manifest) isUnusable() bool { return m.continuity == leftBehind || m.continuity == awaited }
+
+// IsAwaited reports whether viewers have to wait for the next version of m, whatever other origins have. m may be nil.
+func (m *Manifest) IsAwaited() bool { return m != nil && m.continuity == awaited }
 
 // A tail is a renumber.Tail with the methods that decide about a move.
 type tail renumber.Tail
@@ -53,13 +62,8 @@ func (e tail) isOverdue(now time.Time) bool {
 	return e.Origin != "" && now.Sub(e.Since) > e.Longest+dateMargin
 }
 
-// tail returns the zero value if the playlist has no viewers.
-func (r *Request) tail() tail {
-	if e, _ := r.tracker.Offsets.Tails.Get(r.sharedID); r.tracker.Now().Sub(e.UsedAt) < tailTTL {
-		return tail(e)
-	}
-	return tail{}
-}
+// tail returns that of the shared numbering.
+func (r *Request) tail() tail { return r.shared.tail(r.sharedID, r.tracker.Now()) }
 
 // Follow records a playlist that viewers get, unless this edge has fetched it itself. This edge can then continue it if
 // the other one fails during a move.
@@ -90,12 +94,15 @@ func (r *Request) segmentHash(s playlist.MediaSegment) uint64 {
 // whose origin has older media under the same names. r may be nil.
 func (r *Request) MovedTo() string {
 	switch {
-	case r == nil, r.tracker.Offsets.IsEmpty():
+	case r == nil:
 		return ""
-	case r.IsManifest():
-		return r.tracker.Offsets.Get(r.sharedID).Origin
+	case !r.IsManifest():
+		return r.movedTo
 	}
-	return r.tracker.Offsets.OfSegments(r.sharedHash(search.Family(r.path))).Origin
+	if entry := r.streamEntry(); entry.Tag != "" {
+		return entry.Origin
+	}
+	return cmp.Or(r.own.offset(r.sharedID).Origin, r.shared.offset(r.sharedID).Origin)
 }
 
 // mayHaveMoved reports whether res is the playlist of an encoder's stream, and has just missed a segment. With long
@@ -110,19 +117,24 @@ func (r *Request) mayHaveMoved(res Response) bool {
 // recordTail notes a response that is served. A 304 confirms the tail.
 func (r *Request) recordTail(res Response) {
 	t, m := r.tracker, res.Manifest
+	if m != nil && (m.hls == nil || m.continuity == mayFollow || m.isUnusable()) {
+		return
+	}
+	all := []numbering{r.own}
+	if r.own != r.shared && (m == nil || m.by != r.own) {
+		all = append(all, r.shared)
+	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e := r.tail()
-	switch {
-	case m == nil:
-	case m.hls == nil, m.continuity == mayFollow, m.continuity == leftBehind:
-		return
-	default:
-		e.advance(res.Origin, m)
-		e.Segment = r.segmentHash(m.hls.Segments[len(m.hls.Segments)-1])
+	for _, n := range all {
+		e := n.tail(r.sharedID, t.Now())
+		if m != nil {
+			e.advance(res.Origin, m)
+			e.Segment = r.segmentHash(m.hls.Segments[len(m.hls.Segments)-1])
+		}
+		e.UsedAt = t.Now()
+		n.setTail(r.sharedID, e)
 	}
-	e.UsedAt = t.Now()
-	t.Offsets.Tails.Add(r.sharedID, renumber.Tail(e))
 }
 
 func (e *tail) advance(origin string, m *Manifest) {
@@ -135,26 +147,69 @@ func (e *tail) advance(origin string, m *Manifest) {
 		}
 	}
 	if e.Origin == "" || h.Next() != e.Last.Sequence+1 {
-		e.Since = m.changedAt
+		e.Since, e.IsUndated = m.changedAt, e.Origin == "" && !m.isDated
 	}
 	isSame := origin == e.Origin || e.Origin == unknownOrigin
 	e.Last = renumber.NumbersOf(h, len(h.Segments)-1)
 	if isSame { // players count the discontinuities that an origin forgets
 		e.Last.Discontinuity = max(e.Last.Discontinuity, counted)
 	}
-	e.Origin = origin
+	e.Origin, e.End = origin, endDate(h, len(h.Segments)-1)
+	_, query, _ := strings.Cut(m.last, "?")
+	_, e.Tag = renumber.CutTag(query)
 }
 
 // followMove returns the manifest of res, renumbered if the stream has moved to its origin.
 func (r *Request) followMove(res Response) *Manifest {
-	t, m, old := r.tracker, res.Manifest, r.tail()
-	m.changedAt = r.dateOf(res)
-	offset := t.Offsets.Get(r.sharedID)
+	version := r.offsetsVersion()
+	m := r.follow(r.shared, res)
+	if r.own != r.shared && m.continuity != renumbered && r.shared.offset(r.sharedID).Origin == "" {
+		if own := r.follow(r.own, res); own.continuity != unrelated {
+			m = own
+		}
+	}
+	m.original, m.version = res.Manifest, version
+	return m
+}
+
+func (r *Request) offsetsVersion() uint64 { return r.shared.table.Version() + r.own.table.Version() }
+
+// follow is followMove for one numbering. It does not change the manifest of res.
+func (r *Request) follow(n numbering, res Response) *Manifest {
+	t, m := r.tracker, res.Manifest
+	now := t.Now()
+	old, offset := n.tail(r.sharedID, now), n.offset(r.sharedID)
 	applies := offset.Origin == res.Origin && offset.Next(m.hls) > 0
 	wasRenumbered := old.Origin != "" && old.Origin == offset.Origin
 	isAhead := offset.To.Sequence > old.Last.Sequence || wasRenumbered && offset.Next(m.hls) > old.Last.Sequence
-	start, hasStarted := m.startAfter(old, wasRenumbered)
+	if isRecording := m.hls.Ended && now.Sub(m.changedAt) > tailTTL; isRecording && applies && offset.Tag != "" {
+		return r.edited(n, m, offset.AddTags(m.text))
+	}
+	if offset.Origin != res.Origin && renumber.IsTagOf(old.Tag, res.Origin) { // the offset is on its way from another edge
+		return r.await(m)
+	}
+	lead := n.offset(r.sharedStreamID)
+	isLed := lead.Tag != "" && lead.Tag != offset.Tag
+	if isLed && lead.Origin != res.Origin && lead.Origin != r.siblings.origin && r.canWithhold(m) {
+		return m.as(awaited) // the stream has moved during this request
+	}
+	hasLead := isLed && lead.Origin == res.Origin
+	if hasLead {
+		switch o, ok := followLead(lead, m.hls, old, offset, now); {
+		case ok && o.Next(m.hls) > 0:
+			return r.begin(n, res, o, old)
+		case ok && r.canWithhold(m):
+			return m.as(awaited)
+		}
+	}
+	start, hasStarted := m.startAfter(old)
 	mayHaveMoved := wasRenumbered || res.Origin != old.Origin && (applies || start.Sequence <= old.Last.Sequence)
+	next := renumber.Offset{Origin: res.Origin, From: start, To: renumber.Numbers{
+		Sequence: max(old.Last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.Last.Discontinuity + 1,
+	}}
+	if hasLead {
+		next.Tag = lead.Tag
+	}
 	switch {
 	case applies && isAhead:
 	case offset.Origin != "" && r.isContinuation(m, old, offset):
@@ -162,23 +217,127 @@ func (r *Request) followMove(res Response) *Manifest {
 			offset.Origin, offset.Expires = res.Origin, time.Now()
 		}
 	case hasStarted && mayHaveMoved && !r.isContinuation(m, old, renumber.Offset{}):
-		if !old.isOverdue(t.Now()) && !t.cfg.IsDown(old.Origin) {
-			m.continuity = mayFollow
-			return m
+		if !old.isOverdue(now) && !t.cfg.IsDown(old.Origin) {
+			return m.as(mayFollow)
 		}
-		next := renumber.Numbers{
-			Sequence: max(old.Last.Sequence, offset.To.Sequence) + 1, Discontinuity: old.Last.Discontinuity + 1,
+		return r.begin(n, res, next, old)
+	case r.isFailover(n, res, old) && (hasLead || r.isOtherPackager(m.hls, m.changedAt, old, old.lastAtOrigin(offset))):
+		if m.isDated && now.Sub(m.changedAt) > manifest.StallTime(m.position.Target) {
+			return m.as(leftBehind)
 		}
-		offset = renumber.Offset{Origin: res.Origin, From: start, To: next}
-		offset.Segments = r.sharedHash(search.Family(res.LastSegment(r.url)))
+		if !hasLead && r.leavesMoveToSiblings(m, old) {
+			return m.as(awaited)
+		}
+		next.From, next.IsToPackager = m.firstSince(old.Since), true
+		return r.begin(n, res, next, old)
+	case wasRenumbered && !m.hls.Ended && old.isOverdue(m.changedAt) && !r.isContinuation(m, old, renumber.Offset{}):
+		next.From = renumber.NumbersOf(m.hls, len(m.hls.Segments)-1) // it has merely advanced since old stopped
+		return r.begin(n, res, next, old)
 	case applies:
 	case wasRenumbered:
-		m.continuity = leftBehind
-		return m
+		return m.as(leftBehind)
 	default:
+		return m.as(unrelated)
+	}
+	n.use(r.sharedID, offset) // renews it
+	return r.apply(n, offset, m)
+}
+
+// isFailover reports whether res is a live playlist from another origin than the one that all clients of n were at.
+func (r *Request) isFailover(n numbering, res Response, old tail) bool {
+	isOther := old.Origin != "" && old.Origin != res.Origin
+	return n.isExclusive && isOther && res.Origin != r.sessionOrigin && !res.Manifest.hls.Ended
+}
+
+// await returns m as a version that viewers do not get, if there is any other.
+func (r *Request) await(m *Manifest) *Manifest {
+	if r.canWithhold(m) {
+		return m.as(awaited)
+	}
+	return m.as(leftBehind)
+}
+
+// as returns a copy of m with a continuity.
+func (m *Manifest) as(c continuity) *Manifest {
+	copied := *m
+	copied.continuity = c
+	return &copied
+}
+
+// begin returns the manifest of res with a new offset.
+func (r *Request) begin(n numbering, res Response, to renumber.Offset, old tail) *Manifest {
+	m := res.Manifest
+	to.IsStream, to.Expires, to.MovedAt = false, time.Time{}, time.Now().Round(0)
+	to.Previous = cmp.Or(old.Origin, to.Previous)
+	to.Segments = r.sharedHash(search.Family(res.LastSegment(r.url))) ^ n.salt
+	if to.Tag == "" && renumber.CanTag(m.last) {
+		var shift time.Duration
+		if to.IsToPackager {
+			shift = r.shiftFor(res.Origin, old)
+		}
+		to.Tag = renumber.NewTag(res.Origin, to.To.Sequence, shift)
+	}
+	result := r.apply(n, to, m)
+	result.move = &to
+	return result
+}
+
+// apply returns m with an offset.
+func (r *Request) apply(n numbering, offset renumber.Offset, m *Manifest) *Manifest {
+	before, ok := r.playlistBefore(offset, m)
+	if !ok {
+		return r.edited(n, m, offset.Apply(m.text, m.hls))
+	}
+	result := r.edited(n, m, offset.Splice(renumber.Version{HLS: m.hls, Text: m.text}, before))
+	// Not every client gets the earlier segments, so they do not count.
+	result.position.First = max(result.position.First, offset.To.Sequence)
+	result.position.Discontinuity = max(result.position.Discontinuity, offset.To.Discontinuity-1)
+	return result
+}
+
+func (r *Request) edited(n numbering, m *Manifest, text []byte) *Manifest {
+	result := parse(&r.tracker.cfg.Streams.Parser, text)
+	result.continuity, result.changedAt, result.isDated, result.by = renumbered, m.changedAt, m.isDated, n
+	return result
+}
+
+// commitMove returns the manifest to serve for res, and stores its new offset, if any. It first numbers the manifest
+// again if another response has changed the offsets. If too many playlists have one, it is served as it is.
+func (r *Request) commitMove(res Response) *Manifest {
+	t, m := r.tracker, res.Manifest
+	if m == nil || m.original == nil {
 		return m
 	}
-	return r.apply(offset, m)
+	sent := m.text
+	if m.version != r.offsetsVersion() {
+		res.Manifest = m.original
+		m = r.followMove(res)
+	}
+	if m.move != nil && !r.storeMove(m.by, *m.move) {
+		t.warning.Do(func() { t.cfg.Log.Warn("too many moved playlists to renumber", zap.String("path", r.path)) })
+		m = m.original
+	}
+	if !bytes.Equal(m.text, sent) {
+		res.replaceBody(m.text)
+	}
+	return m
+}
+
+func (r *Request) storeMove(n numbering, offset renumber.Offset) bool {
+	if !n.use(r.sharedID, offset) {
+		return false
+	}
+	level := zap.InfoLevel
+	if n != r.shared { // there is one for each viewer
+		level = zap.DebugLevel
+	}
+	r.tracker.cfg.Log.Log(level, "playlist continues at another origin", zap.String("path", r.path),
+		zap.String("origin", offset.Origin), zap.Uint64("sequence", offset.To.Sequence))
+	if r.sharedStreamID != 0 && n.offset(r.sharedStreamID).Tag != offset.Tag {
+		offset.IsStream, offset.Segments = true, 0
+		n.use(r.sharedStreamID, offset)
+	}
+	return true
 }
 
 // isContinuation reports whether m, with an offset, lists the last served segment under the same number.
@@ -202,48 +361,36 @@ func (r *Request) isContinuation(m *Manifest, old tail, offset renumber.Offset) 
 	return delay.Abs() <= margin
 }
 
-// apply returns m with an offset, or as it is if too many playlists have one.
-func (r *Request) apply(offset renumber.Offset, m *Manifest) *Manifest {
-	t := r.tracker
-	if !t.Offsets.Use(r.sharedID, offset) {
-		t.warning.Do(func() { t.cfg.Log.Warn("too many moved playlists to renumber", zap.String("path", r.path)) })
-		return m
-	}
-	if offset.Expires.IsZero() {
-		t.cfg.Log.Info("playlist continues at another origin", zap.String("path", r.path),
-			zap.String("origin", offset.Origin), zap.Uint64("sequence", offset.To.Sequence))
-	}
-	result := parse(&r.tracker.cfg.Streams.Parser, offset.Apply(m.text, m.hls))
-	result.continuity, result.changedAt = renumbered, m.changedAt
-	return result
+// A dating is the progress of an origin's own playlist.
+type dating struct {
+	manifest.Progress
+	isDated bool
 }
 
-// dateOf returns when the origin's own playlist gained its last segment, or else when that was first seen.
-func (r *Request) dateOf(res Response) time.Time {
-	age, _ := cachecontrol.FileAge(res.Header)
-	t := r.tracker
+// date sets when the origin's own playlist gained its last segment, or else when that was first seen.
+func (r *Request) date(res Response) {
+	age, hasAge := cachecontrol.FileAge(res.Header)
+	t, m := r.tracker, res.Manifest
 	id := t.id(resourceKey{of: r.sharedID, host: res.Origin})
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	own, _ := t.dates.Get(id)
-	own.Move(res.Manifest.position, t.Now().Add(-age))
+	own, isKnown := t.dates.Get(id)
+	if own.Move(m.position, t.Now().Add(-age)) {
+		own.isDated = hasAge || isKnown
+	}
 	t.dates.Add(id, own)
-	return own.Since
+	m.changedAt, m.isDated = own.Since, own.isDated
 }
 
 // startAfter returns the segment with which an encoder has started the playlist, if that was after old stopped: the
-// last one with a discontinuity, or else the first. If isForced is set, a playlist that has merely advanced since then
-// starts with its last segment.
-func (m *Manifest) startAfter(old tail, isForced bool) (first renumber.Numbers, ok bool) {
+// last one with a discontinuity, or else the first.
+func (m *Manifest) startAfter(old tail) (first renumber.Numbers, ok bool) {
 	h := m.hls
 	if old.Origin == "" || h.Ended || !m.changedAt.After(old.Since) {
 		return first, false
 	}
 	i, age := lastStart(h)
-	if !m.changedAt.Add(-age).Before(old.Since.Add(-old.Longest/2 - dateMargin)) {
-		return renumber.NumbersOf(h, i), true
-	}
-	return renumber.NumbersOf(h, len(h.Segments)-1), isForced && old.isOverdue(m.changedAt)
+	return renumber.NumbersOf(h, i), !m.changedAt.Add(-age).Before(old.Since.Add(-old.Longest/2 - dateMargin))
 }
 
 // lastStart returns the index of the last segment with a discontinuity, and the duration from there on. Without one,

@@ -27,6 +27,7 @@ func simulateChannel(t *testing.T, hasEncoders bool, test func(c liveChannel)) {
 		test(liveChannel{t, NewTracker(Config{
 			Streams: manifest.NewIndex(),
 			IsDown:  func(string) bool { return true }, HasEncoders: func() bool { return hasEncoders },
+			HomeOf:  func(string, string) string { return "a" },
 			Metrics: prometheus.NewRegistry(), Log: zap.NewNop(),
 		})})
 	})

@@ -30,6 +30,7 @@ const (
 type placement struct {
 	origin       string
 	manifestID   uint64
+	sharedID     uint64
 	target       time.Duration // segment duration; 0 if unknown
 	hasSetCookie bool
 	isDASH       bool
@@ -62,14 +63,18 @@ func (r *Request) locateSegment(f manifest.File) {
 		r.placementID = r.placeID(f.Manifest, "")
 		r.placement = t.placementOf(r.placementID)
 	}
+	r.playlist, r.listedBy = f.Manifest, r.placement.sharedID
+	if f.IsLive && !f.IsDASH && f.Duration > 0 {
+		r.stream = streamOf(r.path, f).stream
+	}
 	if r.origin == "" {
 		r.placement = t.placementOf(r.placeID(f.Referrer.Folder, ""))
 	}
 }
 
-// locateManifest finds the placement of a manifest. A viewer that changes renditions stays at its origin. The cache is
-// one client for all streams, which may share a folder and must still be spread. Its fills follow a multivariant
-// playlist only if that sets a cookie, which takes the viewers' own requests to its origin.
+// locateManifest finds the placement of a manifest. A viewer that changes streams in a folder stays at its origin. The
+// cache is one client for all streams, which may share a folder and must still be spread. Its fills follow a
+// multivariant playlist only if that sets a cookie, which takes the viewers' own requests to its origin.
 func (r *Request) locateManifest(f manifest.File) {
 	t, now := r.tracker, r.tracker.Now()
 	if v, _ := t.viewings.Get(r.viewingID); now.Sub(v.usedAt) < placementTTL {
@@ -82,6 +87,9 @@ func (r *Request) locateManifest(f manifest.File) {
 		if top := t.placementOf(r.placeID(f.Top, "")); top.hasSetCookie {
 			r.origin = top.origin
 		}
+	}
+	if last := r.own.tail(r.sharedID, now).Origin; r.origin == "" && last != unknownOrigin {
+		r.origin = last // of the process before an upgrade
 	}
 }
 
@@ -101,7 +109,7 @@ func (r *Request) ManifestOrigin() string {
 	case r.IsManifest() && SelectingQuery(r.url) != "": // the other edge would place all playlists at this path
 		return ""
 	case r.IsManifest():
-		return r.origin
+		return cmp.Or(r.origin, r.siblings.origin)
 	}
 	return r.tracker.placementOf(r.placementID).origin
 }
@@ -130,7 +138,11 @@ func (r *Request) Placement() (origin string, isFirm bool) {
 	if r == nil {
 		return "", false
 	}
-	return r.origin, r.id == 0 || r.tracker.Now().Before(r.pinnedUntil)
+	p := r.placement
+	if r.siblings.origin != "" {
+		p = r.siblings
+	}
+	return p.origin, r.id == 0 || r.tracker.Now().Before(p.pinnedUntil)
 }
 
 // IsOutdated reports whether res is an older manifest than the client has seen. r may be nil.
@@ -138,7 +150,7 @@ func (r *Request) IsOutdated(res Response) bool {
 	if r == nil || !res.isCompared() {
 		return false
 	}
-	return res.Manifest.continuity == leftBehind ||
+	return res.Manifest.isUnusable() ||
 		r.seen.Supersedes(res.Manifest.position, res.Origin != r.seenAt, r.tracker.Now())
 }
 
@@ -151,29 +163,41 @@ func (r *Request) Serve(res Response, isFlight bool) {
 	if r == nil || r.id == 0 || !isManifest {
 		return
 	}
+	t := r.tracker
+	t.serveMu.Lock()
+	defer t.serveMu.Unlock()
+	res.Manifest = r.commitMove(res)
 	// Only the first attempt has been observed, and all later responses may be 304s.
-	r.tracker.updateHead(r.id, res.Origin, func(h *head) { h.observe(res, r.tracker.Now()) })
+	t.updateHead(r.id, res.Origin, func(h *head) { h.observe(res, t.Now()) })
 	switch {
 	case !r.IsOutdated(res):
 		r.cacheManifest(res)
 		r.recordTail(res)
-	case r.serveCached(res):
-		r.tracker.Withheld.Add(1)
-	default:
+	case !r.serveCached(res):
 		r.logRegression(res)
+	case res.Manifest.isUnusable(): // the segments are still those of the other origin
+		t.Withheld.Add(1)
+		res.Origin = r.seenAt
+	default:
+		t.Withheld.Add(1)
 	}
-	r.place(res, isFlight)
+	hasMoved := r.place(res, isFlight)
+	if res.hasPosition() && !res.Manifest.position.IsEnded {
+		r.shareStream(res.Origin, hasMoved)
+	}
 }
 
-// place makes the origin of res that of the client's later requests.
-func (r *Request) place(res Response, isFlight bool) {
+// place makes the origin of res that of the client's later requests. It reports whether the other renditions of the
+// stream have to follow.
+func (r *Request) place(res Response, isFlight bool) (hasMoved bool) {
 	t, now := r.tracker, r.tracker.Now()
 	f := t.cfg.Streams.Lookup(r.path)
 	name := cmp.Or(f.Manifest, r.path)
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	v, _ := t.viewings.Peek(r.viewingID)
-	v.origin, v.manifestID, v.usedAt = res.Origin, r.id, now
+	before := v.origin
+	v.origin, v.manifestID, v.sharedID, v.usedAt = res.Origin, r.id, r.sharedID, now
 	v.hasSetCookie = v.hasSetCookie || res.Header["Set-Cookie"] != nil
 	if isFlight {
 		v.pinnedUntil = now.Add(pinTTL)
@@ -193,13 +217,14 @@ func (r *Request) place(res Response, isFlight bool) {
 	if v.family != 0 {
 		t.placements.Add(v.family, v.placement)
 	}
+	return r.placeStream(res, before, v.placement)
 }
 
 // advance records the position of a manifest that is served. Responses may complete out of order, so an older position
 // is ignored while the newer one is current.
 func (v *viewing) advance(res Response, now time.Time) {
 	switch p := res.Manifest.position; {
-	case res.Manifest.continuity == leftBehind:
+	case res.Manifest.isUnusable():
 	case p.IsEnded:
 		v.seen, v.seenAt = manifest.Progress{}, ""
 	case !v.seen.Supersedes(p, res.Origin != v.seenAt, now):

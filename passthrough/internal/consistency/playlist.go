@@ -30,9 +30,21 @@ type Manifest struct {
 	hasPosition bool
 
 	hls        *playlist.HLS // nil unless it could be renumbered, and in the cache
-	changedAt  time.Time     // see Request.dateOf
+	fixed      *playlist.HLS // a media playlist that could not; nil after Request.Parse
+	born       time.Time     // of a live MPD
+	changedAt  time.Time     // see Request.date
+	isDated    bool          // changedAt is not merely when it was first seen
 	continuity continuity
+
+	// These are set by Request.followMove.
+	original *Manifest        // as the origin has sent it
+	version  uint64           // of the offsets
+	by       numbering        // that has renumbered it
+	move     *renumber.Offset // to be stored if it is served
 }
+
+// IsOtherPackager reports whether serving m moves its clients to an origin with other numbers. m may be nil.
+func (m *Manifest) IsOtherPackager() bool { return m != nil && m.move != nil && m.move.IsToPackager }
 
 // parse returns the manifest with the given text.
 func parse(parser *playlist.Parser, text []byte) *Manifest {
@@ -44,6 +56,8 @@ func parse(parser *playlist.Parser, text []byte) *Manifest {
 		}
 		if m.hasPosition && renumber.IsPossible(h) {
 			m.hls = h
+		} else if m.hasPosition {
+			m.fixed = h
 		}
 		return m
 	}
@@ -52,6 +66,9 @@ func parse(parser *playlist.Parser, text []byte) *Manifest {
 		m.hasPosition = bytes.Contains(text, []byte("<MPD"))
 	} else if d, err := parser.ReadMPD(text); err == nil {
 		m.position, m.hasPosition = manifest.PositionOfDASH(d)
+		if d.Live {
+			m.born = d.Born
+		}
 	}
 	return m
 }
@@ -61,8 +78,10 @@ func (res Response) hasPosition() bool { return res.Manifest != nil && res.Manif
 
 // isCompared reports whether res is a manifest whose position other responses for its URL are compared with. One that
 // differs between viewers may be numbered for a session.
-func (res Response) isCompared() bool {
-	return res.hasPosition() && res.Header["Set-Cookie"] == nil && !cachecontrol.Has(res.Header, "private")
+func (res Response) isCompared() bool { return res.hasPosition() && !res.isPersonal() }
+
+func (res Response) isPersonal() bool {
+	return res.Header["Set-Cookie"] != nil || cachecontrol.Has(res.Header, "private")
 }
 
 // IsNewer reports whether res is a live manifest, and a later version than other.

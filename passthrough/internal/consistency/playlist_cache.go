@@ -9,21 +9,56 @@ import (
 	"strings"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
+
 	"weir/proxy/format/cachecontrol"
+	"weir/proxy/policy/renumber"
 	"weir/proxy/traffic/manifest"
 )
 
 const (
-	// maxCachedPlaylists and maxCachedPlaylistBytes limit the playlist cache to 16 MiB. A playlist that is not cached
-	// may move backward once after a failover.
-	maxCachedPlaylists     = 256
-	maxCachedPlaylistBytes = 64 << 10
+	// The playlist cache has 16 MiB for short playlists, and as much for long ones. A playlist that is not cached may
+	// move backward once after a failover.
+	maxShortPlaylists, maxShortPlaylistBytes   = 4096, 4 << 10
+	maxCachedPlaylists, maxCachedPlaylistBytes = 256, 64 << 10
 )
+
+// A playlistCache holds playlists by Request.cachedID.
+type playlistCache struct {
+	short, long *lru.Cache[uint64, *cachedPlaylist]
+}
+
+func newPlaylistCache() (c playlistCache) {
+	c.short, _ = lru.New[uint64, *cachedPlaylist](maxShortPlaylists) // fails only for a size below 1
+	c.long, _ = lru.New[uint64, *cachedPlaylist](maxCachedPlaylists)
+	return c
+}
+
+func (c playlistCache) get(id uint64) (p cachedPlaylist, ok bool) {
+	for _, table := range [...]*lru.Cache[uint64, *cachedPlaylist]{c.short, c.long} {
+		if p, ok := table.Get(id); ok {
+			return *p, true
+		}
+	}
+	return p, false
+}
+
+func (c playlistCache) add(id uint64, p cachedPlaylist) {
+	to, other := c.short, c.long
+	if len(p.text) > maxShortPlaylistBytes {
+		to, other = other, to
+	}
+	other.Remove(id)
+	to.Add(id, &p)
+}
+
+func (c playlistCache) all() []*cachedPlaylist { return append(c.short.Values(), c.long.Values()...) }
 
 // A cachedPlaylist is the most recently served version of one origin's live manifest.
 type cachedPlaylist struct {
 	*Manifest
 	streamID  uint64
+	sharedID  uint64
 	origin    string
 	at        time.Time   // when it was served
 	headersID uint64      // see Request.headersID
@@ -51,24 +86,25 @@ func (r *Request) cacheManifest(res Response) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	var newest manifest.Progress
-	if old, ok := t.lastPlaylists.Peek(r.cachedID(res.Origin)); ok {
+	if old, ok := t.lastPlaylists.get(r.cachedID(res.Origin)); ok {
 		newest.Move(old.position, old.at)
 	}
 	if !newest.Supersedes(m.position, false, now) {
 		kept := *m
-		kept.hls = nil
-		entry := cachedPlaylist{&kept, r.streamID, res.Origin, now, r.headersID, header}
-		t.lastPlaylists.Add(r.cachedID(res.Origin), entry)
+		kept.text = bytes.Clone(m.text) // its buffer may be longer
+		kept.hls, kept.original, kept.move = nil, nil, nil
+		entry := cachedPlaylist{&kept, r.streamID, r.sharedID, res.Origin, now, r.headersID, header}
+		t.lastPlaylists.add(r.cachedID(res.Origin), entry)
 	}
 }
 
 // IsDue reports whether r is for a segment that the origins which have lacked it should have soon, because only others
 // have recently listed it. That happens after a failover from an origin that was ahead. r may be nil.
 func (r *Request) IsDue(lacking ...string) (target time.Duration, isDue bool) {
-	if r == nil || r.id != 0 || len(lacking) == 0 || strings.HasSuffix(r.path, "/") {
+	if r == nil || r.id != 0 || len(lacking) == 0 || r.isWithheld.Load() || strings.HasSuffix(r.path, "/") {
 		return 0, false
 	}
-	for _, l := range r.tracker.lastPlaylists.Values() {
+	for _, l := range r.tracker.lastPlaylists.all() {
 		isRecent := r.tracker.Now().Sub(l.at) < 2*manifest.StallTime(l.position.Target)
 		if l.streamID != r.streamID || !isRecent || !l.references(path.Base(r.path)) {
 			continue
@@ -102,22 +138,46 @@ func (r *Request) serveCached(res Response) bool {
 	if r.hasDirectives {
 		return false
 	}
-	l, ok := r.tracker.lastPlaylists.Get(r.cachedID(r.seenAt))
+	l, ok := r.tracker.lastPlaylists.get(r.cachedID(r.seenAt))
 	if !ok || l.position.IsBefore(r.seen.Position) {
 		return false
 	}
 	if res.Manifest.continuity == unrelated && !res.Manifest.position.CanCatchUp(l.position) {
 		return false
 	}
-	// An MPD has no last segment whose URI would show that it is the same for all viewers.
-	isImpersonal := l.last != "" && withoutFileName(l.last) == withoutFileName(res.Manifest.last)
-	if l.headersID != r.headersID && !isImpersonal {
+	if !r.mayGet(l, res.Manifest) {
 		return false
 	}
 	res.replaceBody(l.text)
 	res.Header.Del("Etag")
 	res.Header.Del("Last-Modified")
 	return true
+}
+
+// canWithhold reports whether the client can get its last playlist again, in place of m.
+func (r *Request) canWithhold(m *Manifest) bool {
+	l, ok := r.tracker.lastPlaylists.get(r.cachedID(r.seenAt))
+	return ok && !r.hasDirectives && !l.position.IsBefore(r.seen.Position) && r.mayGet(l, m)
+}
+
+// mayGet reports whether a cached playlist has no credential of another client than the one that m is for.
+func (r *Request) mayGet(l cachedPlaylist, m *Manifest) bool {
+	// An MPD has no last segment whose URI would show that it is the same for all viewers.
+	isImpersonal := l.last != "" && withoutFileName(l.last) == withoutFileName(m.last)
+	return l.headersID == r.headersID || isImpersonal
+}
+
+// playlistBefore returns the last playlist before a recent move to the packager of m.
+func (r *Request) playlistBefore(offset renumber.Offset, m *Manifest) (v renumber.Version, ok bool) {
+	if !offset.IsToPackager || time.Since(offset.MovedAt) >= tailTTL {
+		return v, false
+	}
+	l, ok := r.tracker.lastPlaylists.get(r.cachedID(offset.Previous))
+	if !ok || !r.mayGet(l, m) {
+		return v, false
+	}
+	h, err := r.tracker.cfg.Streams.Parser.ReadHLS(l.text)
+	return renumber.Version{HLS: h, Text: l.text}, err == nil
 }
 
 // Bridge returns the playlist that the client has last seen, or nil, in place of a 404 or an error. That is while its
@@ -128,12 +188,13 @@ func (r *Request) Bridge(lacking []string) *http.Response {
 		return nil
 	}
 	t := r.tracker
-	l, _ := t.lastPlaylists.Get(r.cachedID(r.seenAt))
+	l, _ := t.lastPlaylists.get(r.cachedID(r.seenAt))
 	isRecent := t.Now().Sub(r.seen.Since) <= manifest.StallTime(r.target)+moveTimeout
 	if l.header == nil || !isRecent || slices.Contains(lacking, l.origin) {
 		return nil
 	}
 	name, query, _ := strings.Cut(l.last, "?")
+	query, _ = renumber.CutTag(query)
 	isImpersonal := path.Dir(name) == "." && strings.Contains(r.url.RawQuery, query)
 	if l.headersID != r.headersID && !isImpersonal {
 		return nil
@@ -160,5 +221,6 @@ func (res Response) replaceBody(text []byte) {
 // withoutFileName returns the parts of a URI in which an origin may put a viewer's credential.
 func withoutFileName(uri string) string {
 	name, query, _ := strings.Cut(uri, "?")
+	query, _ = renumber.CutTag(query)
 	return path.Dir(name) + "?" + query
 }

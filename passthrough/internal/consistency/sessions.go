@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy/policy/renumber"
 	"weir/proxy/policy/search"
 	"weir/proxy/traffic/httprule"
 	"weir/proxy/traffic/manifest"
@@ -97,7 +98,8 @@ func (r *Request) RecordSessions(req *http.Request, res Response) {
 		_, value, _ := strings.Cut(pair, "=")
 		// MediaMTX redirects with cookieCheck=1 before it looks for the stream.
 		isFlag := value == "" || isRedirect && len(value) < minOpaqueID && !hasSessionName(pair)
-		if !isFlag && !strings.HasPrefix(pair, blockingPrefix) && !strings.Contains(req.URL.RawQuery, pair) {
+		isEdges := strings.HasPrefix(pair, blockingPrefix) || strings.HasPrefix(pair, renumber.TagParameter)
+		if !isFlag && !isEdges && !strings.Contains(req.URL.RawQuery, pair) {
 			r.tracker.issue(r.tracker.pairID(r.pool, pair), res.Origin)
 		}
 	}

@@ -64,8 +64,8 @@ func (t *Tracker) updateHead(manifestID uint64, origin string, change func(h *he
 	return h
 }
 
-// headID returns the ID under which the manifest in res is watched. A query that the client has not used before may be a
-// cache buster, so the path and the names of the segments then identify the manifest.
+// headID returns the ID under which the manifest in res is watched. A query that the client has not used before may be
+// a cache buster, so the path and the names of the segments then identify the manifest.
 func (r *Request) headID(res Response) uint64 {
 	if r.manifestID != 0 || res.Manifest == nil || SelectingQuery(r.url) == "" {
 		return r.id
@@ -96,10 +96,11 @@ func (r *Request) SeeksLiveManifest(res Response) (seeks bool) {
 	}
 	now := r.tracker.Now()
 	isLiveElsewhere := r.seenAt != res.Origin && r.seen.IsCurrent(now)
+	hasJustEnded := res.hasPosition() && res.Manifest.position.IsEnded && r.seen.IsCurrent(now) // which is final
 	mayHaveMoved := r.mayHaveMoved(res)
 	r.tracker.updateHead(r.headID(res), res.Origin, func(h *head) {
 		h.observe(res, now)
-		isDue := isLiveElsewhere || now.Sub(h.soughtAt) >= max(h.Target, searchCooldown)
+		isDue := isLiveElsewhere || hasJustEnded || now.Sub(h.soughtAt) >= max(h.Target, searchCooldown)
 		seeks = isDue && (h.isStalled(now) || h.isSlow(now))
 		if mayHaveMoved && now.Sub(h.soughtAt) >= searchCooldown {
 			seeks = true
@@ -148,6 +149,13 @@ func (r *Request) Observe(response *http.Response, text []byte) {
 	}
 	res := Response{response, r.origin, parse(&r.tracker.cfg.Streams.Parser, text)}
 	r.tracker.updateHead(r.id, r.origin, func(h *head) { h.observe(res, r.tracker.Now()) })
+	if m := res.Manifest; m.hls != nil && res.isCompared() && m.position.Next > r.tail().Last.Sequence {
+		age, hasAge := cachecontrol.FileAge(res.Header)
+		m.changedAt, m.isDated = r.tracker.Now().Add(-age), hasAge
+		r.cacheManifest(res)
+		r.recordTail(res)
+		r.place(res, false)
+	}
 }
 
 // CanReplace reports whether res is a live manifest that the viewers of a stalled or slow one can continue with.
@@ -157,9 +165,17 @@ func (r *Request) CanReplace(res, poor Response) bool {
 		return false
 	}
 	now := r.tracker.Now()
-	h := r.tracker.updateHead(r.headID(res), res.Origin, func(h *head) { h.observe(res, now) })
+	isOtherPackager := res.Manifest.IsOtherPackager()
+	h := r.tracker.updateHead(r.headID(res), res.Origin, func(h *head) {
+		if !isOtherPackager { // whose numbers are not yet final
+			h.observe(res, now)
+		}
+	})
 	old := r.tracker.updateHead(r.headID(poor), poor.Origin, func(*head) {})
+	isFaster := !h.isSlow(now) || h.slow.took <= old.slow.took*3/4
 	switch {
+	case isOtherPackager:
+		return res.Manifest.isDated && (old.isStalled(now) || r.stepsBack(poor) || (old.isSlow(now) && isFaster))
 	case h.IsEnded != old.IsEnded && h.IsEnded, h.isStalled(now):
 		return false
 	case res.Manifest.continuity == renumbered, r.stepsBack(poor) && r.seen.IsBefore(h.Position):
@@ -169,7 +185,6 @@ func (r *Request) CanReplace(res, poor Response) bool {
 	case !old.isSlow(now):
 		return false
 	}
-	isFaster := !h.isSlow(now) || h.slow.took <= old.slow.took*3/4
 	return isFaster && (h.isDated || h.IsEnded) && (!r.IsOutdated(res) || h.CanCatchUp(old.Position))
 }
 

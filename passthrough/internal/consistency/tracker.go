@@ -8,7 +8,6 @@ import (
 	"io"
 	"net/http"
 	"net/netip"
-	"path"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -31,10 +30,14 @@ const maxStreamEntries = 4096
 // Config configures a Tracker.
 type Config struct {
 	ByHost bool // the Host header reaches the origins, and so is part of a playlist's identity
+	// IsClustered is set if other edges may number the playlists of a stream.
+	IsClustered bool
 	// IsDown reports whether an origin counts as dead. HasEncoders reports whether any origin is an RTMP server, so that
 	// streams may move.
 	IsDown      func(origin string) bool
 	HasEncoders func() bool
+	// HomeOf returns the origin at which a StreamKey of a path is while all are healthy.
+	HomeOf func(path, key string) string
 
 	Streams *manifest.Index
 	Metrics prometheus.Registerer
@@ -54,16 +57,25 @@ type Tracker struct {
 
 	warning rate.Sometimes // about a playlist that moved backward
 
+	// serveMu makes Serve atomic, so that all responses agree on the numbers. It is taken before mu.
+	serveMu sync.Mutex
+
 	// mu serializes the changes of the tables below, which depend on their old values.
 	mu            sync.Mutex
-	viewings      simplelru.LRUCache[uint64, viewing]           // by client and manifest
-	placements    simplelru.LRUCache[uint64, placement]         // by Request.placeID
-	lastPlaylists simplelru.LRUCache[uint64, cachedPlaylist]    // limited by maxCachedPlaylists
-	heads         simplelru.LRUCache[uint64, head]              // by manifest and origin
-	dates         simplelru.LRUCache[uint64, manifest.Progress] // by Request.sharedID and origin
-	sessions      simplelru.LRUCache[uint64, session]           // limited by maxSessions
+	viewings      simplelru.LRUCache[uint64, viewing]   // by client and manifest
+	placements    simplelru.LRUCache[uint64, placement] // by Request.placeID
+	lastPlaylists playlistCache
+	heads         simplelru.LRUCache[uint64, head]    // by manifest and origin
+	dates         simplelru.LRUCache[uint64, dating]  // by Request.sharedID and origin
+	sessions      simplelru.LRUCache[uint64, session] // limited by maxSessions
 
 	playlists simplelru.LRUCache[uint64, struct{}] // paths recognized as playlists by their content
+
+	comparisons simplelru.LRUCache[uint64, comparison]  // by Request.comparisonID
+	sightings   simplelru.LRUCache[uint64, sighting]    // by Request.sharedID
+	mismatches  simplelru.LRUCache[[2]string, mismatch] // by the pair of origins
+	clocks      simplelru.LRUCache[uint64, clock]       // by Request.clockID
+	samples     simplelru.LRUCache[uint64, time.Time]   // the last of each rendition of those
 }
 
 // NewTracker returns an empty Tracker, and registers its metrics.
@@ -81,11 +93,16 @@ func NewTracker(cfg Config) *Tracker {
 	// fails only if the size is not positive
 	m.viewings, _ = lru.New[uint64, viewing](maxPlacements)
 	m.placements, _ = lru.New[uint64, placement](maxPlacements)
-	m.lastPlaylists, _ = lru.New[uint64, cachedPlaylist](maxCachedPlaylists)
+	m.lastPlaylists = newPlaylistCache()
 	m.heads, _ = lru.New[uint64, head](maxStreamEntries)
-	m.dates, _ = lru.New[uint64, manifest.Progress](maxStreamEntries)
+	m.dates, _ = lru.New[uint64, dating](maxStreamEntries)
 	m.sessions, _ = lru.New[uint64, session](maxSessions)
 	m.playlists, _ = lru.New[uint64, struct{}](maxStreamEntries)
+	m.comparisons, _ = lru.New[uint64, comparison](maxStreamEntries)
+	m.sightings, _ = lru.New[uint64, sighting](maxStreamEntries)
+	m.mismatches, _ = lru.New[[2]string, mismatch](maxMismatches)
+	m.clocks, _ = lru.New[uint64, clock](maxStreamEntries)
+	m.samples, _ = lru.New[uint64, time.Time](maxStreamEntries)
 	return m
 }
 
@@ -116,8 +133,8 @@ type resourceKey struct {
 func (t *Tracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n) }
 
 // StreamKey returns the sticky-routing key for path p. Origins segment live streams independently, so a viewer that
-// alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Manifests and their files use the manifest's
-// directory as the key, and progressive streams use their path. Other files have no key and are balanced by load.
+// alternated between them would see EXT-X-MEDIA-SEQUENCE move backward. Manifests and their files use the key
+// of their unit, and progressive streams use their path. Other files have no key and are balanced by load.
 //
 // Playlists with unusual names are recognized by their content; see IsManifest.
 //
@@ -126,11 +143,11 @@ func (t *Tracker) id(n resourceKey) uint64 { return maphash.Comparable(t.seed, n
 func (t *Tracker) StreamKey(p string) string {
 	switch k, f := playlist.Of(p), t.cfg.Streams.Lookup(p); {
 	case f.Rendition != "":
-		return path.Dir(f.Manifest)
+		return streamOf(p, f).key
 	case playlist.MayBeContinuous(p):
 		return p
 	case k.IsStreamResource(), k == playlist.Numbered, t.IsManifest(p):
-		return path.Dir(p)
+		return streamOf(p, f).key
 	}
 	return ""
 }

@@ -58,14 +58,14 @@ func serve(m *Tracker, path, text string) {
 func TestPlaylistCacheIsBounded(t *testing.T) {
 	m := newTestTracker()
 	serve(m, "/index.m3u8", playlistText(1, 3)+strings.Repeat("\n", maxCachedPlaylistBytes))
-	if m.lastPlaylists.Len() != 0 {
+	if len(m.lastPlaylists.all()) != 0 {
 		t.Error("kept an oversized playlist")
 	}
-	for i := range 2 * maxCachedPlaylists {
+	for i := range 2 * maxShortPlaylists {
 		serve(m, fmt.Sprintf("/%d/index.m3u8", i), playlistText(1, 3))
 	}
-	if n := m.lastPlaylists.Len(); n != maxCachedPlaylists {
-		t.Errorf("kept %d playlists, want %d", n, maxCachedPlaylists)
+	if n := len(m.lastPlaylists.all()); n != maxShortPlaylists {
+		t.Errorf("kept %d playlists, want %d", n, maxShortPlaylists)
 	}
 }
 
@@ -105,6 +105,21 @@ func TestStreamTablesAreBounded(t *testing.T) {
 	const streams = maxStreamEntries
 	if want := [...]int{maxPlacements, maxPlacements, streams, streams, streams, streams}; got != want {
 		t.Errorf("the tables have %d entries, want %d", got, want)
+	}
+	for i := range maxStreamEntries + 1 {
+		r := &Request{tracker: m, stream: fmt.Sprint(i), sharedID: uint64(i), listedBy: uint64(i)}
+		r.own, r.shared = numbering{table: m.Offsets}, numbering{table: m.Offsets}
+		res := Response{&http.Response{StatusCode: http.StatusOK, Body: io.NopCloser(strings.NewReader("x"))}, "o", nil}
+		r.SampleClock(res)
+		io.Copy(io.Discard, res.Body) // reads from memory
+		r.Compare("o", nil, nil)
+		res.Manifest = &Manifest{born: m.Now()}
+		r.compareFixed(res, nil)
+	}
+	for _, n := range []int{m.clocks.Len(), m.samples.Len(), m.comparisons.Len(), m.sightings.Len()} {
+		if n != streams {
+			t.Errorf("a table of packagers has %d entries, want %d", n, streams)
+		}
 	}
 	for id := range uint64(maxSessions + 1) {
 		m.issue(id, "o")

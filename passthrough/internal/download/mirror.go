@@ -17,7 +17,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/playlist"
-	"weir/proxy/protocol/forward"
 	"weir/proxy/sys/hashlru"
 )
 
@@ -72,9 +71,9 @@ func clientKey(req *http.Request) string {
 }
 
 // MirrorOf returns the name of the origin on which the download in req began. It returns "" if that is unknown or
-// several origins have the same version.
-func (t *Tracker) MirrorOf(req *http.Request) string {
-	if v, ok := forward.VersionOf(req.Context()); ok {
+// several origins have the same version. v may be nil.
+func (t *Tracker) MirrorOf(req *http.Request, v *proxy.FileVersion) string {
+	if v != nil {
 		path := proxy.OriginalPath(req.URL)
 		byTag, _ := t.mirrors.Get(rangeDownloadKey{path, v.ETag})
 		byDate, _ := t.mirrors.Get(rangeDownloadKey{path, v.LastModified})
@@ -115,13 +114,13 @@ func (t *Tracker) Record(req *http.Request, res *http.Response, origin string) {
 }
 
 // IsOtherVersion reports whether res shows that the origin lacks the file version that req names in its If-Range
-// header or with [forward.WithVersion].
-func IsOtherVersion(req *http.Request, res *http.Response) bool {
+// header, or else the version weak.
+func IsOtherVersion(req *http.Request, weak *proxy.FileVersion, res *http.Response) bool {
 	if req.Header.Get("Range") == "" {
 		return false
 	}
 	is := req.Header.Get("If-Range")
-	weak, isWeak := forward.VersionOf(req.Context())
+	isWeak := weak != nil
 	if is == "" && !isWeak {
 		return false
 	}
@@ -130,7 +129,7 @@ func IsOtherVersion(req *http.Request, res *http.Response) bool {
 		return true
 	case http.StatusOK, http.StatusPartialContent:
 		if isWeak {
-			return weak != forward.Version{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
+			return *weak != proxy.FileVersion{ETag: res.Header.Get("Etag"), LastModified: res.Header.Get("Last-Modified")}
 		}
 		name := "Last-Modified"
 		if _, err := http.ParseTime(is); err != nil { // an ETag, which may lack its quotes

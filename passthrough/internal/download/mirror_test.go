@@ -20,7 +20,7 @@ func TestMirrorOf(t *testing.T) {
 		t.Helper()
 		req := httptest.NewRequest(http.MethodGet, "/movie.mp4", nil)
 		req.Header.Set("If-Range", etag)
-		if got := tracker.MirrorOf(req); got != want {
+		if got := tracker.MirrorOf(req, nil); got != want {
 			t.Errorf("version %s is at %q, want %q", etag, got, want)
 		}
 	}

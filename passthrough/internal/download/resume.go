@@ -75,7 +75,7 @@ type Origin interface {
 	// Latency returns the estimates of the time to a response header, and of the pauses within a body.
 	Latency() (header, body *httpclient.Latency)
 	// Send sends a request for a path of the edge.
-	Send(*http.Request, httpclient.HeaderTimeout) (*http.Response, error)
+	Send(*http.Request, httpclient.Limits) (*http.Response, error)
 	// RecordFailure reports that a body has broken off or stalled.
 	RecordFailure(error)
 }
@@ -261,7 +261,7 @@ func (r *resumableBody) findStandby(at int64, searches int) originBody {
 			continue
 		}
 		limit := headerTimeout(o) << min(2*searches-2, 8)
-		src, err := r.fetch(o, at, httpclient.HeaderTimeout{Soft: min(limit, httpclient.MaxStallTimeout)})
+		src, err := r.fetch(o, at, httpclient.Limits{Soft: min(limit, httpclient.MaxStallTimeout)})
 		if err == nil {
 			return src
 		}
@@ -307,7 +307,7 @@ func (r *resumableBody) retry(cause error) error {
 	errs := []error{fmt.Errorf("origin %s: %w", r.src.from.Name(), cause)}
 	var slow []Origin
 	try := func(o Origin, limit time.Duration) (ok bool) {
-		src, err := r.fetch(o, r.next, httpclient.HeaderTimeout{Soft: limit})
+		src, err := r.fetch(o, r.next, httpclient.Limits{Soft: limit})
 		if err == nil {
 			r.logResume(cause)
 			err = r.attach(src)
@@ -355,7 +355,7 @@ func headerTimeout(o Origin) time.Duration {
 
 // fetch requests the body from o, starting at the given offset. It drops the viewer's preconditions, which have
 // already been evaluated.
-func (r *resumableBody) fetch(o Origin, at int64, w httpclient.HeaderTimeout) (originBody, error) {
+func (r *resumableBody) fetch(o Origin, at int64, w httpclient.Limits) (originBody, error) {
 	v := r.validator
 	res, err := o.Send(forward.ResumeRequest(r.req, at, v.Last, cmp.Or(v.modified, v.etag)), w)
 	if err != nil {

@@ -36,7 +36,7 @@ func (Transport) KeepReady(httpclient.Spares) {}
 
 // RoundTrip implements [http.RoundTripper]. An empty path names the folder without its trailing slash.
 func (t Transport) RoundTrip(req *http.Request) (*http.Response, error) {
-	res, err := proxy.FetchWithLog(handler{proxy.Refuse, t.Dir}, t.Log).RoundTrip(req)
+	res, err := proxy.Fetch(handler{proxy.Refuse, t.Dir}, t.Log).RoundTrip(req)
 	if err != nil {
 		return nil, err
 	}

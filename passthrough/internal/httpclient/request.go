@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"weir/proxy/policy/search"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/sys/tcp"
 )
@@ -23,8 +24,8 @@ var (
 	ErrHedged  = errors.New("canceled because another origin responded first")
 )
 
-// A HeaderTimeout limits the wait for an origin's response headers.
-type HeaderTimeout struct {
+// Limits bound the wait for an origin's response headers, and the repeats of a request.
+type Limits struct {
 	Soft     time.Duration // time until the request is aborted with ErrStalled; 0 disables it
 	OnExpiry func() bool   // if it is set, it decides after Soft whether to abort, with ErrHedged
 
@@ -33,18 +34,21 @@ type HeaderTimeout struct {
 	Extend func() time.Duration
 	// IsLast means that no other origin is at hand, so a body that pauses is waited for despite Soft.
 	IsLast bool
+
+	// Attempts pays for a repeat after a reused connection has failed. It may be nil.
+	Attempts *search.Attempts
 }
 
 // Send sends req through t. It calls release once: when it fails, or when the response body is fully read, fails
 // or is closed. That body is a *Body, unless the connection was upgraded.
-func Send(t Transport, req *http.Request, w HeaderTimeout, release func()) (*http.Response, error) {
+func Send(t Transport, req *http.Request, w Limits, release func()) (*http.Response, error) {
 	r := &inflightRequest{ctx: req.Context(), timeout: w, start: time.Now(), release: release}
 	defer r.disarm()
 	if req.Body != nil && w.Hard > 0 {
 		r.arm()
 		req.Body = &uploadBody{req.Body, r.hardTimer}
 	}
-	res, err := roundTrip(t, req, r.arm)
+	res, err := roundTrip(t, req, r.arm, w.Attempts)
 	if err != nil {
 		r.end()
 		return nil, r.wrapErr(err)
@@ -56,7 +60,7 @@ func Send(t Transport, req *http.Request, w HeaderTimeout, release func()) (*htt
 // An inflightRequest tracks one request to one origin until its response body ends.
 type inflightRequest struct {
 	ctx       context.Context // the viewer's until arm, and then canceled by cancel
-	timeout   HeaderTimeout
+	timeout   Limits
 	start     time.Time
 	softTimer *time.Timer
 	hardTimer *pausableHeaderTimer
@@ -326,12 +330,7 @@ func (b *upgradedBody) Close() error {
 }
 
 // CloseWrite lets a proxy forward a half-close.
-func (b *upgradedBody) CloseWrite() error {
-	if c, ok := b.ReadWriteCloser.(interface{ CloseWrite() error }); ok {
-		return c.CloseWrite()
-	}
-	return http.ErrNotSupported
-}
+func (b *upgradedBody) CloseWrite() error { return tcp.CloseWrite(b.ReadWriteCloser) }
 
 // IsTimeout reports whether a request was aborted because the origin did not respond in time.
 func IsTimeout(err error) bool { return errors.Is(err, ErrStalled) || errors.Is(err, ErrHedged) }

@@ -86,13 +86,13 @@ type syncTransport struct {
 
 // RoundTrip implements [http.RoundTripper].
 func (t *syncTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	return roundTrip(t, req, req.Context)
+	return roundTrip(t, req, req.Context, nil)
 }
 
 // roundTrip sends req through transport. If a reused connection fails before the first byte of the response, the origin
 // has probably just closed it, and the request is repeated (RFC 9112 §9.3.1). That happens once, on a new connection,
 // because the request itself may be what makes the origin close it (RFC 9110 §9.2.2).
-func roundTrip(transport Transport, req *http.Request, arm armFunc) (*http.Response, error) {
+func roundTrip(transport Transport, req *http.Request, arm armFunc, budget *search.Attempts) (*http.Response, error) {
 	t, ok := transport.(*syncTransport)
 	if !ok {
 		return transport.RoundTrip(req.WithContext(arm()))
@@ -112,7 +112,7 @@ func roundTrip(transport Transport, req *http.Request, arm armFunc) (*http.Respo
 		c.endIdleWatch()
 		t.prepareFor(req)
 		res, err := c.roundTrip(req, arm)
-		if !errors.Is(err, errStaleConn) || !search.AttemptsOf(req.Context()).Spend() {
+		if !errors.Is(err, errStaleConn) || !budget.Spend() {
 			return res, err
 		}
 		req = req.WithContext(arm()) // the attempt may have started the timeouts

@@ -272,9 +272,9 @@ func TestLateResponseOnReusedConnectionIsWatched(t *testing.T) {
 			c.get("GET", "/a")
 			ctx, cancel := context.WithCancelCause(t.Context())
 			req := c.request(ctx, "GET", "/script")
-			timeout := HeaderTimeout{Hard: time.Millisecond}
+			timeout := Limits{Hard: time.Millisecond}
 			if strings.HasSuffix(script, "a") {
-				timeout = HeaderTimeout{}
+				timeout = Limits{}
 			}
 			res, err := Send(c.transport, req, timeout, func() {})
 			if cancel(ErrStalled); err == nil {
@@ -318,7 +318,7 @@ func TestPeek(t *testing.T) {
 		released := 0
 		open := func(path string) *Body {
 			req := c.request(t.Context(), "GET", path)
-			res, err := Send(c.transport, req, HeaderTimeout{}, func() { released++ })
+			res, err := Send(c.transport, req, Limits{}, func() { released++ })
 			proxytest.Must(t, err)
 			return res.Body.(*Body)
 		}

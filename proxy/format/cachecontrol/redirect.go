@@ -86,6 +86,16 @@ func (p policy) sharedLifetime() (seconds int64, ok bool) {
 	return seconds, ok
 }
 
+// SharedLifetime returns the explicit lifetime for which a shared cache may serve a response without asking, or 0.
+func SharedLifetime(h http.Header) time.Duration {
+	p := policyOf(h, "Cache-Control")
+	if p.has("no-cache", "no-store", "private") {
+		return 0
+	}
+	seconds, _ := p.sharedLifetime()
+	return time.Duration(seconds) * time.Second
+}
+
 // restrict returns what both the target's policy p and the redirect's allow.
 func (p policy) restrict(redirect policy) policy {
 	both := policy{}

@@ -160,14 +160,20 @@ func ReadHLS(text []byte) (*HLS, error) { return ReadHLSFrom(text, "", nil) }
 // values from query, the raw query of the playlist's URL after redirects. IMPORT variables get theirs from parent, the
 // multivariant playlist that listed it, which may be nil.
 func ReadHLSFrom(text []byte, query string, parent *HLS) (*HLS, error) {
-	if !IsHLS(text) || len(text) > MaxSize {
+	if !mayBeHLS(text) {
 		return nil, ErrNotHLS
 	}
+	return parseHLS(string(normalizeText(text)), query, parent)
+}
+
+func mayBeHLS(text []byte) bool { return IsHLS(text) && len(text) <= MaxSize }
+
+// parseHLS parses a normalized text. The strings of the result are parts of it.
+func parseHLS(lines, query string, parent *HLS) (*HLS, error) {
 	r := hlsParser{hls: &HLS{}, init: -1, query: query}
 	if parent != nil {
 		r.imports = parent.exports
 	}
-	lines := string(normalizeText(text))
 	r.hls.Segments = slices.Grow(r.hls.Segments, strings.Count(lines, "\n#EXTINF:"))
 	for line := range strings.Lines(lines) {
 		line = strings.TrimSpace(line)
@@ -207,6 +213,9 @@ type hlsParser struct {
 	initKeys      []EncryptionKey // keys of the latest EXT-X-MAP
 	relativeRange bool            // the segment has a BYTERANGE without an offset
 	expectURI     bool            // a tag has announced a URI; players ignore other bare lines
+
+	lastInfo   string // the value of the latest EXTINF, which most segments repeat
+	lastLength time.Duration
 
 	variables []string // alternating "{$name}" and value (EXT-X-DEFINE)
 	imports   []string // the variables of the multivariant playlist
@@ -264,8 +273,11 @@ func (p *hlsParser) segmentTag(tag, value string) {
 	h := p.hls
 	switch tag {
 	case "#EXTINF":
-		length, _, _ := strings.Cut(value, ",")
-		p.segment.Length, p.expectURI = parseSeconds(length), true
+		if value != p.lastInfo {
+			length, _, _ := strings.Cut(value, ",")
+			p.lastInfo, p.lastLength = value, parseSeconds(length)
+		}
+		p.segment.Length, p.expectURI = p.lastLength, true
 	case "#EXT-X-BYTERANGE":
 		p.segment.Size, p.segment.Offset, p.relativeRange = parseByteRange(value)
 	case "#EXT-X-GAP":

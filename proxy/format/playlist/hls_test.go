@@ -119,7 +119,6 @@ func TestTextEncodingsAndLineEndings(t *testing.T) {
 		"old Macs":              []byte(strings.ReplaceAll(text, "\n", "\r")),
 		"UTF-16, little endian": wide(binary.LittleEndian, "\uFEFF"+text),
 		"UTF-16, big endian":    wide(binary.BigEndian, "\uFEFF"+text),
-		"UTF-16 without a mark": wide(binary.LittleEndian, text),
 	} {
 		if got, err := ReadHLS(saved); err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: %+v, %v, want %+v", how, got, err, want)

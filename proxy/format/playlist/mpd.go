@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode/utf8"
 )
 
 // A DASH is a summary of a DASH MPD. Segment templates are not expanded.
@@ -35,11 +36,20 @@ type DASH struct {
 	Representations []Variant
 	// Tracks has the segments of the Representations, up to 16 MiB.
 	Tracks []Track
+	// Clocks has the first HTTP URLs of UTCTiming.
+	Clocks []Clock
+}
+
+// A Clock is a URL from which players take the time.
+type Clock struct {
+	URI    string
+	IsHead bool // they read the Date of a HEAD, and not the body of a GET
 }
 
 const (
 	maxFolders         = 1000
 	maxRepresentations = 32
+	maxClocks          = 8
 	maxURI             = 4096 // bytes; longer attributes and URLs are ignored
 )
 
@@ -53,7 +63,11 @@ func (p *mpdParser) parse(text []byte) (*DASH, error) {
 	if len(text) > MaxSize || !bytes.Contains(text, []byte("MPD")) {
 		return nil, ErrNotMPD
 	}
-	x := xml.NewDecoder(bytes.NewReader(bytes.ToValidUTF8(text, []byte("?"))))
+	if !utf8.Valid(text) {
+		text = bytes.ToValidUTF8(text, []byte("?"))
+	}
+	input := bytes.NewReader(text)
+	x := xml.NewDecoder(input) // it does not read ahead in an io.ByteReader
 	x.Strict = false
 	// The relevant values are ASCII, so the declared encoding does not matter.
 	x.CharsetReader = func(_ string, r io.Reader) (io.Reader, error) { return r, nil }
@@ -71,6 +85,7 @@ func (p *mpdParser) parse(text []byte) (*DASH, error) {
 		case xml.EndElement:
 			if p.mpd != nil {
 				p.end(e.Name.Local)
+				_, _ = input.Seek(p.readEntries(text[len(text)-input.Len():]), io.SeekCurrent) // stays within text
 			}
 		case xml.CharData:
 			p.text(string(e))
@@ -119,6 +134,7 @@ type mpdParser struct {
 	duration float64 // of each segment in a SegmentList, in ticks
 
 	hash     hash.Hash64      // becomes DASH.Sum
+	hashed   []byte           // the buffer of hashElement
 	maxRates map[string]int64 // highest bandwidth per content type in this Period
 	folders  map[string]bool  // the set of DASH.Folders
 }
@@ -160,22 +176,43 @@ func (p *mpdParser) begin(e xml.StartElement) {
 		p.addRange(attrValue(e, "media"), attrValue(e, "mediaRange"))
 	case "Initialization":
 		p.addRange(attrValue(e, "sourceURL"), attrValue(e, "range"))
+	case "UTCTiming":
+		p.addClocks(attrValue(e, "schemeIdUri"), attrValue(e, "value"))
 	}
 	p.beginTrackElement(e)
 	p.hashElement(e)
 }
 
+// addClocks adds the URLs of a UTCTiming element. Players differ in whether they apply BaseURL to them.
+func (p *mpdParser) addClocks(scheme, urls string) {
+	method, isHTTP := strings.CutPrefix(scheme, "urn:mpeg:dash:utc:http-")
+	if !isHTTP {
+		return
+	}
+	for ref := range strings.FieldsSeq(urls) {
+		for _, uri := range []string{ref, resolveRef(p.base[inMPD], ref)} {
+			clock := Clock{uri, strings.HasPrefix(method, "head:")}
+			if len(p.mpd.Clocks) < maxClocks && !slices.Contains(p.mpd.Clocks, clock) {
+				p.mpd.Clocks = append(p.mpd.Clocks, clock)
+			}
+		}
+	}
+}
+
 // hashElement adds an element and its attributes to DASH.Sum.
 func (p *mpdParser) hashElement(e xml.StartElement) {
-	io.WriteString(p.hash, e.Name.Local) //nolint:errcheck // a hash never fails
+	b := append(p.hashed[:0], e.Name.Local...)
 	for _, a := range e.Attr {
 		switch a.Name.Local {
 		// These attributes are not hashed, because they may hold access tokens or the current time.
 		case "media", "initialization", "index", "sourceURL", "href", "schemaLocation", "publishTime":
 		default:
-			io.WriteString(p.hash, " "+a.Name.Local+"="+a.Value) //nolint:errcheck // a hash never fails
+			b = append(append(b, ' '), a.Name.Local...)
+			b = append(append(b, '='), a.Value...)
 		}
 	}
+	p.hash.Write(b)
+	p.hashed = b
 }
 
 func (p *mpdParser) root(e xml.StartElement) {
@@ -293,7 +330,10 @@ func (p *mpdParser) resolve(ref string) (uri string) {
 
 // addRange adds the bytes "first-last" of a URL to DASH.Ranges, until their URIs total 16 MiB.
 func (p *mpdParser) addRange(ref, byteRange string) {
-	from, to, _ := strings.Cut(byteRange, "-")
+	from, to, ok := strings.Cut(byteRange, "-")
+	if !ok {
+		return
+	}
 	first, err1 := strconv.ParseInt(from, 10, 64)
 	last, err2 := strconv.ParseInt(to, 10, 64)
 	if cmp.Or(err1, err2) != nil || p.rangeURIs > 4*MaxSize {
@@ -307,7 +347,10 @@ func (p *mpdParser) addRange(ref, byteRange string) {
 
 // expand returns the URI of a segment or template of the current Representation, or its BaseURL if ref is empty.
 func (p *mpdParser) expand(ref string) string {
-	return p.resolve(strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(ref))
+	if strings.Contains(ref, "$") {
+		ref = strings.NewReplacer("$RepresentationID$", p.id, "$Bandwidth$", p.bandwidth).Replace(ref)
+	}
+	return p.resolve(ref)
 }
 
 // addMedia adds a segment or template to DASH.Folders and to its track.
@@ -376,7 +419,11 @@ func attrValue(e xml.StartElement, name string) string {
 
 // attrNumber returns a numeric attribute, or 0 if it is absent or malformed.
 func attrNumber(e xml.StartElement, name string) float64 {
-	n, _ := strconv.ParseFloat(attrValue(e, name), 64)
+	text := attrValue(e, name)
+	if text == "" { // spares the allocation of an error
+		return 0
+	}
+	n, _ := strconv.ParseFloat(text, 64)
 	return n
 }
 

@@ -70,6 +70,37 @@ func (t *Track) Following(value int64, elapsed time.Duration) (next int64, exist
 	return next, false
 }
 
+// ValueOf returns the number or time in the path of a segment, if that fits the template.
+func (t *Track) ValueOf(name string) (value int64, ok bool) {
+	before, _, isTemplate := strings.Cut(t.Template, "$")
+	after, _, _ := strings.Cut(t.Template[strings.LastIndexByte(t.Template, '$')+1:], "?")
+	digits, hasPrefix := strings.CutPrefix(name, before)
+	digits, hasSuffix := strings.CutSuffix(digits, after)
+	if !isTemplate || !hasPrefix || !hasSuffix {
+		return 0, false
+	}
+	n, err := strconv.ParseUint(digits, 10, 62)
+	return int64(n), err == nil
+}
+
+// nextSegments is how many segments after those that a live MPD has may be a player's next one. The copy of the MPD may
+// be one behind the origin's, and countOf leaves one out.
+const nextSegments = 3
+
+// IsNext reports whether a number or time directly follows the segments that a live MPD has. elapsed is as in
+// Following.
+func (t *Track) IsNext(value int64, elapsed time.Duration) bool {
+	if len(t.runs) == 0 {
+		return false
+	}
+	step := int64(1)
+	if strings.Contains(t.Template, "$Time") {
+		step = t.runs[len(t.runs)-1].duration
+	}
+	next, exists := t.Following(value, elapsed)
+	return !exists && value >= next && (value-next)/step < nextSegments
+}
+
 // countOf returns the segments of a run. If that follows from the clock, the newest is left out, since it may be late.
 func (t *Track) countOf(r segmentRun, elapsed time.Duration) int64 {
 	if r.count > 0 {

@@ -1,7 +1,6 @@
 package playlist
 
 import (
-	"bytes"
 	"slices"
 	"sync"
 )
@@ -22,19 +21,24 @@ type Parser struct {
 
 // A parsedText is the result of ReadHLS or ReadMPD.
 type parsedText struct {
-	text []byte
+	text string // for HLS, the normalized one
 	hls  *HLS
 	dash *DASH
 }
 
 // ReadHLS is like the function ReadHLS.
 func (p *Parser) ReadHLS(text []byte) (*HLS, error) {
+	if !mayBeHLS(text) {
+		return nil, ErrNotHLS
+	}
+	text = normalizeText(text)
 	if known := p.find(text); known != nil && known.hls != nil {
 		return known.hls, nil
 	}
-	h, err := ReadHLS(text)
+	lines := string(text)
+	h, err := parseHLS(lines, "", nil)
 	if err == nil {
-		p.keep(text, &parsedText{hls: h})
+		p.keep(&parsedText{text: lines, hls: h})
 	}
 	return h, err
 }
@@ -46,7 +50,7 @@ func (p *Parser) ReadMPD(text []byte) (*DASH, error) {
 	}
 	d, err := ReadMPD(text)
 	if err == nil {
-		p.keep(text, &parsedText{dash: d})
+		p.keep(&parsedText{text: string(text), dash: d})
 	}
 	return d, err
 }
@@ -58,22 +62,21 @@ func (p *Parser) find(text []byte) *parsedText {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, known := range slices.Backward(p.recent) {
-		if bytes.Equal(known.text, text) {
+		if known.text == string(text) {
 			return known
 		}
 	}
 	return nil
 }
 
-func (p *Parser) keep(text []byte, result *parsedText) {
+func (p *Parser) keep(result *parsedText) {
 	if p == nil {
 		return
 	}
-	result.text = bytes.Clone(text)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.recent = append(p.recent, result)
-	p.size += len(text)
+	p.size += len(result.text)
 	for len(p.recent) > maxRecent || p.size > MaxSize {
 		p.size -= len(p.recent[0].text)
 		p.recent = slices.Delete(p.recent, 0, 1)

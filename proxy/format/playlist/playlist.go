@@ -43,10 +43,9 @@ func IsHLS(head []byte) bool {
 	return ok && (len(rest) == 0 || bytes.IndexByte([]byte(" \t\r\n"), rest[0]) >= 0)
 }
 
-// isUTF16 reports whether text starts with a UTF-16 byte order mark, or with an ASCII character in UTF-16.
+// isUTF16 reports whether text starts with a UTF-16 byte order mark.
 func isUTF16(text []byte) bool {
-	return len(text) > 1 &&
-		((text[0] == 0) != (text[1] == 0) || text[0] == 0xff && text[1] == 0xfe || text[0] == 0xfe && text[1] == 0xff)
+	return bytes.HasPrefix(text, []byte("\xff\xfe")) || bytes.HasPrefix(text, []byte("\xfe\xff"))
 }
 
 // normalizeText converts a playlist to UTF-8 without a byte order mark, with lines that end in LF or CRLF.

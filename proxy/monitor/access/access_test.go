@@ -225,7 +225,7 @@ func BenchmarkHit(b *testing.B) {
 
 // BenchmarkSent measures what its record adds to a write of live packets, which itself costs at least 0.7 µs.
 func BenchmarkSent(b *testing.B) {
-	recording := outcome.New(outcome.Config{}).Gate(fakeGate{proxy.Open})
+	recording := outcome.New(outcome.Config{}).Gate(proxy.Open)
 	for name, g := range map[string]proxy.Admitter{"record=off": proxy.Open, "record=on": recording} {
 		b.Run(name, func(b *testing.B) {
 			ticket, err := g.Admit(b.Context(), testViewer("rtsp"))

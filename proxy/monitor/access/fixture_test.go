@@ -13,11 +13,6 @@ func cacheHit() *proxy.FastResponse {
 	return &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nCache-Status: weir; hit; ttl=7\r\n\r\n")}
 }
 
-// A fakeGate admits all viewers.
-type fakeGate struct{ proxy.Admitter }
-
-func (fakeGate) May(*proxy.Viewer, string) bool { return true }
-
 // logEachKind logs a request, a fast-path hit, an RTSP session and a refusal.
 func logEachKind(t *testing.T, l *Log) {
 	t.Helper()
@@ -28,7 +23,7 @@ func logEachKind(t *testing.T, l *Log) {
 	hit.SetFastResponse(cacheHit())
 	hit.Bytes = 3
 	recorder.Add(&hit)
-	ticket, err := recorder.Gate(fakeGate{proxy.Open}).Admit(t.Context(), testViewer("rtsp"))
+	ticket, err := recorder.Gate(proxy.Open).Admit(t.Context(), testViewer("rtsp"))
 	proxytest.Must(t, err)
 	ticket.Sent(1001)
 	ticket.Close()

@@ -21,6 +21,7 @@ const (
 
 	OriginDown    Kind = "origin_down"
 	OriginSlow    Kind = "origin_slow"
+	OriginsDiffer Kind = "origins_differ"
 	BucketRejects Kind = "bucket_rejects"
 	AgentLost     Kind = "agent_lost"
 
@@ -32,6 +33,8 @@ const (
 
 	OriginUnused   Kind = "origin_unused"
 	UntrustedProxy Kind = "untrusted_proxy"
+	HookFormat     Kind = "hook_format"
+	JWTAudience    Kind = "jwt_audience"
 	NotShared      Kind = "not_shared"
 	ReloadFailed   Kind = "reload_failed"
 	SourceDisabled Kind = "source_disabled"

@@ -7,31 +7,16 @@ import (
 	"sync/atomic"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 )
-
-// An Admitter is the admission control that [Recorder.Gate] wraps.
-type Admitter interface {
-	proxy.Admitter
-	proxy.PathAuthorizer
-}
 
 // A gate records each session of a protocol other than HTTP.
 type gate struct {
-	Admitter
+	proxy.Admitter
 	recorder *Recorder
 }
 
-// Gate wraps g so that sessions are recorded. The result also carries r to everything that admits clients; see [Of].
-func (r *Recorder) Gate(g Admitter) Admitter { return &gate{g, r} }
-
-// Of returns the recorder of the result of [Recorder.Gate], and nil for any other Admitter.
-func Of(g proxy.Admitter) *Recorder {
-	if recording, ok := g.(*gate); ok {
-		return recording.recorder
-	}
-	return nil
-}
+// Gate wraps g so that sessions are recorded.
+func (r *Recorder) Gate(g proxy.Admitter) proxy.Admitter { return &gate{g, r} }
 
 // Admit implements proxy.Admitter.
 func (g *gate) Admit(ctx context.Context, v *proxy.Viewer) (proxy.Ticket, error) {
@@ -84,11 +69,6 @@ func (s *session) Sent(n int) {
 	s.sent.Add(int64(n))
 	s.Ticket.Sent(n)
 }
-
-var _ optional.LagRecorder = (*session)(nil)
-
-// RecordLag implements optional.LagRecorder.
-func (s *session) RecordLag() { optional.RecordLag(s.Ticket) }
 
 // Close implements proxy.Ticket.
 func (s *session) Close() {

@@ -140,21 +140,14 @@ func (m *OriginMeter) Recent() (r OriginResults) {
 	return r
 }
 
-// A MeteredUpstream shares its metrics with code that has origins of its own.
-type MeteredUpstream interface{ OriginMetrics() *OriginMetrics }
-
-// A MeteredConn is the connection of a [proxy.Link] to an origin.
-type MeteredConn interface{ Meter() *OriginMeter }
-
 // CountAnswer counts the answer to a request for a stream, if l leads to an origin. A canceled request does not count,
 // because RTMP servers stay silent about a stream that they lack.
 func CountAnswer(ctx context.Context, l *proxy.Link, a search.Answer, began time.Time) {
-	c, ok := l.Conn.(MeteredConn)
 	switch {
-	case !ok || errors.Is(ctx.Err(), context.Canceled):
+	case l.CountAnswer == nil || errors.Is(ctx.Err(), context.Canceled):
 	case a.Status == 0:
-		c.Meter().Add(a, 0)
+		l.CountAnswer(a, 0)
 	default:
-		c.Meter().Add(a, time.Since(began))
+		l.CountAnswer(a, time.Since(began))
 	}
 }

@@ -2,7 +2,7 @@ package stream
 
 import "weir/proxy/config/source"
 
-// A Catalog is a proxy.Upstream that knows the configuration and the state of its sources.
+// A Catalog knows the configuration and the state of the sources.
 type Catalog interface {
 	// HasOrigins reports whether paths other than the configured sources may be live streams at an origin.
 	HasOrigins() bool

@@ -107,12 +107,14 @@ type Stats struct {
 	LostPackets uint64   `json:"lost_packets"`
 	Warnings    []string `json:"warnings,omitempty"` // why outputs cannot start, or omit a track
 	Reception
+	Packaging
 }
 
-// A CacheMeter is a proxy.Ticket that counts toward the hit ratio of its stream.
-type CacheMeter interface {
-	// CountCached counts bytes that the cache has sent to the viewer, and bytes that it has fetched for them.
-	CountCached(sent, filled int64)
+// Packaging names the edges of a cluster that make a stream's HLS and DASH, by their node names. It is zero outside a
+// cluster, and at an edge that does not know them.
+type Packaging struct {
+	Packager string   `json:"packager,omitempty"`
+	Spares   []string `json:"spares,omitempty"` // one of them continues at once if the packager fails
 }
 
 // A Ladder is the configuration of a stream with adaptive bit rate.
@@ -143,6 +145,7 @@ type ActiveStream struct {
 	Stats   func() Stats // may parse media, so call it only for streams that are shown
 
 	Reception Reception
+	Packaging Packaging
 
 	// IsResponse reports that the stream is an endless response of an HTTP origin, and plays only at that URL.
 	IsResponse bool

@@ -1,6 +1,5 @@
-// Package renumber continues the sequence numbers of a live HLS playlist whose encoder has moved to another origin,
-// which numbers its segments anew. It holds the offsets that all edges must agree on, and applies them. Package
-// consistency decides when a stream has moved.
+// Package renumber continues the sequence numbers of a live HLS playlist at another origin, which has its own. It holds
+// the offsets that all edges must agree on, and applies them. Package consistency decides when a stream has moved.
 package renumber
 
 import (
@@ -23,6 +22,15 @@ type Offset struct {
 	Segments uint64    `json:"segments"` // a hash of their name without the number
 	Expires  time.Time `json:"expires"`
 	Edge     string    `json:"edge"` // that has last set or renewed it
+
+	// Tag is added to the URIs, since the origins may use the same names. It is empty from an older release.
+	Tag      string    `json:"tag,omitempty"`
+	Previous string    `json:"previous,omitempty"` // the origin before the move
+	MovedAt  time.Time `json:"moved_at,omitzero"`
+	// IsToPackager is set if the origin was already running with its own numbers, and no encoder has moved to it.
+	IsToPackager bool `json:"packager,omitempty"`
+	// IsStream marks the entry that says where all renditions of a stream are. It has no numbers unless it has a Tag.
+	IsStream bool `json:"stream,omitempty"`
 }
 
 // Numbers are the media sequence number and the discontinuity sequence number of a segment (RFC 8216 §3, §6.2.1).
@@ -71,11 +79,10 @@ func (o Offset) Apply(text []byte, h *playlist.HLS) []byte {
 		first = Numbers{o.To.Sequence + h.Sequence - o.From.Sequence, o.To.Discontinuity + later}
 	}
 	var out bytes.Buffer
-	fmt.Fprintf(&out, "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.Sequence,
-		first.Discontinuity)
+	writeNumbers(&out, first)
 	sequence, isMarked := h.Sequence, false
 	for line := range strings.Lines(strings.TrimPrefix(string(text), "\ufeff")) {
-		tag, _, _ := strings.Cut(strings.TrimSpace(line), ":")
+		tag := tagOf(line)
 		switch {
 		case tag == "#EXTM3U", tag == "#EXT-X-MEDIA-SEQUENCE", tag == "#EXT-X-DISCONTINUITY-SEQUENCE":
 		case tag == "#EXT-X-DISCONTINUITY" && sequence <= o.From.Sequence:
@@ -89,7 +96,20 @@ func (o Offset) Apply(text []byte, h *playlist.HLS) []byte {
 			sequence++
 		}
 	}
-	return out.Bytes()
+	return o.AddTags(out.Bytes())
+}
+
+// numberLines is how many lines writeNumbers writes.
+const numberLines = 3
+
+func writeNumbers(out *bytes.Buffer, first Numbers) {
+	fmt.Fprintf(out, "#EXTM3U\n#EXT-X-MEDIA-SEQUENCE:%d\n#EXT-X-DISCONTINUITY-SEQUENCE:%d\n", first.Sequence,
+		first.Discontinuity)
+}
+
+func tagOf(line string) string {
+	tag, _, _ := strings.Cut(strings.TrimSpace(line), ":")
+	return tag
 }
 
 func isURI(line string) bool { return line != "" && line[0] != '#' }

@@ -1,7 +1,6 @@
 package search
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"net/http"
@@ -20,20 +19,8 @@ type Attempts struct {
 	spent    atomic.Int32
 	reserved atomic.Int32
 	doubts   atomic.Bool
+	isRepeat atomic.Bool
 	isFull   atomic.Pointer[func() bool] // see WatchLimit
-}
-
-type attemptsKey struct{}
-
-// WithAttempts returns a context whose requests are charged to a.
-func WithAttempts(ctx context.Context, a *Attempts) context.Context {
-	return context.WithValue(ctx, attemptsKey{}, a)
-}
-
-// AttemptsOf returns the budget of ctx, or nil.
-func AttemptsOf(ctx context.Context) *Attempts {
-	a, _ := ctx.Value(attemptsKey{}).(*Attempts)
-	return a
 }
 
 // SetOrigins sets the number of origins that could serve the request. Until then it is one.
@@ -101,12 +88,22 @@ func (a *Attempts) Reserve(n int) {
 func (a *Attempts) DoubtLack(doubts bool) { a.doubts.Store(doubts) }
 
 // DoubtsLack returns what DoubtLack has set.
-func (a *Attempts) DoubtsLack() bool { return a != nil && a.doubts.Load() }
+func (a *Attempts) DoubtsLack() bool { return a != nil && (a.doubts.Load() || a.IsRepeat()) }
+
+// SetRepeat says whether the next request repeats one that is still open. Such a request goes to one origin, leaves it
+// the headroom of a prefetch, and shows nothing about what it lacks.
+func (a *Attempts) SetRepeat(isRepeat bool) { a.isRepeat.Store(isRepeat) }
+
+// IsRepeat returns what SetRepeat has set.
+func (a *Attempts) IsRepeat() bool { return a != nil && a.isRepeat.Load() }
 
 // spare returns how many origins Run may ask.
 func (a *Attempts) spare() int {
 	if a == nil {
 		return math.MaxInt32
+	}
+	if a.IsRepeat() {
+		return 0
 	}
 	return max(0, a.Left()-int(a.reserved.Load()))
 }

@@ -63,6 +63,8 @@ type Request[T any] struct {
 	IsLoginBound bool
 	// Session says how the request relates to a session at an origin.
 	Session Session
+	// Attempts is the budget of an HTTP request. It may be nil.
+	Attempts *Attempts
 }
 
 // A Session describes the session ID of a request. Origins refuse the IDs of other origins.
@@ -76,10 +78,10 @@ const (
 )
 
 // Run is the loop of attempts. It takes the result of the origin that the balancer has chosen, and asks the origins
-// that the policies name until one serves the request or refuses the viewer, or the Attempts of ctx are spent. It
+// that the policies name until one serves the request or refuses the viewer, or req.Attempts are spent. It
 // returns the result of that origin, or else the most telling one. s may be nil.
 func Run[T any](ctx context.Context, s *Search, first Result[T], req Request[T]) Result[T] {
-	attempts := AttemptsOf(ctx)
+	attempts := req.Attempts
 	isDoubted := first.Verdict == Lacks && attempts.DoubtsLack()
 	if s == nil || isDoubted && !s.Location.isElsewhere(first.Origin) {
 		return first

@@ -4,11 +4,13 @@
 package verdict
 
 import (
+	"crypto/sha256"
+	"encoding/binary"
 	"net/netip"
 	"sync"
 	"time"
 
-	"weir/proxy/sys/hashlru"
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 const (
@@ -36,6 +38,17 @@ type Key struct {
 	Scope       string // a rendition, a file or a live stream
 }
 
+// A Digest is the hash of a Key. It is the same in every process.
+type Digest [16]byte
+
+func (k Key) digest() Digest {
+	ip := k.Addr.As16()
+	b := append(make([]byte, 0, 512), ip[:]...)
+	b = append(binary.AppendUvarint(b, uint64(len(k.Scope))), k.Scope...)
+	sum := sha256.Sum256(append(b, k.Credentials...))
+	return Digest(sum[:])
+}
+
 type entry struct {
 	expires    time.Time
 	usedAt     time.Time
@@ -60,12 +73,39 @@ func (e entry) isDue(now time.Time) bool {
 // A Table holds acceptances. It is safe for concurrent use.
 type Table struct {
 	mu       sync.Mutex
-	entries  *hashlru.Map[Key, entry]
+	entries  simplelru.LRUCache[Digest, entry]
 	renewals int
 }
 
 // NewTable returns an empty Table.
-func NewTable() *Table { return &Table{entries: hashlru.New[Key, entry](MaxEntries)} }
+func NewTable() *Table {
+	entries, _ := simplelru.NewLRU[Digest, entry](MaxEntries, nil) // fails only for a size below 1
+	return &Table{entries: entries}
+}
+
+// A Record is an acceptance on its way to the new process of an upgrade.
+type Record struct {
+	Digest  Digest
+	Expires time.Time
+}
+
+// Export returns all acceptances, the least recently used first.
+func (t *Table) Export() (all []Record) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for _, d := range t.entries.Keys() {
+		e, _ := t.entries.Peek(d)
+		all = append(all, Record{d, e.expires})
+	}
+	return all
+}
+
+// Import adds the result of Export.
+func (t *Table) Import(all []Record) {
+	for _, r := range all {
+		t.accept(r.Digest, r.Expires)
+	}
+}
 
 // Len returns the number of verdicts, including expired ones.
 func (t *Table) Len() int {
@@ -76,30 +116,34 @@ func (t *Table) Len() int {
 
 // update changes the entry of k, if there is one.
 func (t *Table) update(k Key, change func(e *entry, now time.Time)) {
+	d := k.digest()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if e, ok := t.entries.Get(k); ok {
+	if e, ok := t.entries.Get(d); ok {
 		change(&e, time.Now())
-		t.entries.Add(k, e)
+		t.entries.Add(d, e)
 	}
 }
 
 // Accept records that the origin has accepted k until the given time.
-func (t *Table) Accept(k Key, expires time.Time) {
+func (t *Table) Accept(k Key, expires time.Time) { t.accept(k.digest(), expires) }
+
+func (t *Table) accept(d Digest, expires time.Time) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	e, _ := t.entries.Get(k)
+	e, _ := t.entries.Get(d)
 	if expires.After(e.expires) {
 		e.expires, e.usedAt, e.failedAt = expires, time.Now(), time.Time{}
-		t.entries.Add(k, e)
+		t.entries.Add(d, e)
 	}
 }
 
 // Revoke records that the origin has refused k.
 func (t *Table) Revoke(k Key) {
+	d := k.digest()
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.entries.Remove(k)
+	t.entries.Remove(d)
 }
 
 // Fail records that a check has given no verdict, and reports whether the viewer may continue.
@@ -109,9 +153,9 @@ func (t *Table) Fail(k Key) (mayContinue bool) {
 }
 
 // IsInGrace reports whether the viewer would continue after a check without a verdict.
-func (t *Table) IsInGrace(k Key) bool {
-	e, _ := t.entries.Get(k)
-	return e.isInGrace(time.Now())
+func (t *Table) IsInGrace(k Key) (isInGrace bool) {
+	t.update(k, func(e *entry, now time.Time) { isInGrace = e.isInGrace(now) })
+	return isInGrace
 }
 
 // Use records a request of the viewer, and reports whether it is admitted without a check. expires has passed if that

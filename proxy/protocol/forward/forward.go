@@ -1,4 +1,4 @@
-// Package forward proxies one HTTP request through an http.RoundTripper according to RFC 9110 §7.6. It removes
+// Package forward proxies one HTTP request through a proxy.Fetcher according to RFC 9110 §7.6. It removes
 // hop-by-hop headers, and adds Via and Forwarded. Ranges, 1xx responses, trailers, upgrades and bodies of any length
 // pass through unchanged. Requests with a body or an upgrade go through httputil.ReverseProxy, and the others through
 // a responseRelay. Both get the deadlines and flushing that streaming needs. An Icecast encoder's connection is relayed
@@ -39,15 +39,15 @@ const (
 
 // Options configure a Handler.
 type Options struct {
-	// Upstream sends the requests. Its errors are converted to responses by proxy.Refused.
-	Upstream http.RoundTripper
+	// Upstream sends the requests of Serve. Its errors are converted to responses by proxy.Refused.
+	Upstream proxy.Fetcher
 	// ID is this edge's name in Via. It must be an RFC 9110 token and unique, or requests between edges look like
 	// loops.
 	ID string
 	// Lag is the timeout for each write of up to 64 KiB to the viewer, and for each read of the request body. 30s
 	// requires 17 kbit/s.
 	Lag time.Duration // default 30s
-	// Timeout is how long to wait for the origin's response header; see WithHeaderTimeout. Zero means no limit.
+	// Timeout is how long to wait for the origin's response header. Zero means no limit.
 	Timeout time.Duration
 	// IsDefaultTimeout says that the operator has not set Timeout; see LastResortTimeout.
 	IsDefaultTimeout bool
@@ -57,24 +57,26 @@ type Options struct {
 
 // A Handler is an HTTP reverse proxy. It is safe for concurrent use.
 type Handler struct {
-	id            string
-	writeTimeout  time.Duration
-	headerTimeout headerTimeout
-	log           *zap.Logger
-	proxy         *httputil.ReverseProxy
+	id           string
+	writeTimeout time.Duration
+	upstream     proxy.Fetcher
+	fetchOptions proxy.FetchOptions
+	log          *zap.Logger
+	proxy        httputil.ReverseProxy // without a Transport
 }
 
 // New returns a Handler with the given options.
 func New(opts Options) *Handler {
-	h := &Handler{id: opts.ID, writeTimeout: opts.Lag, log: opts.Log}
-	h.headerTimeout = headerTimeout{opts.Timeout, opts.IsDefaultTimeout}
+	h := &Handler{id: opts.ID, upstream: opts.Upstream, writeTimeout: opts.Lag, log: opts.Log}
+	if opts.Timeout > 0 {
+		h.fetchOptions = proxy.FetchOptions{HeaderTimeout: opts.Timeout, IsDefaultTimeout: opts.IsDefaultTimeout}
+	}
 	if h.writeTimeout <= 0 {
 		h.writeTimeout = 30 * time.Second
 	}
 	debugLog, _ := zap.NewStdLogAt(opts.Log, zap.DebugLevel) // fails only for an unknown level
-	h.proxy = &httputil.ReverseProxy{
+	h.proxy = httputil.ReverseProxy{
 		Rewrite:       restoreRequest,
-		Transport:     headerFilterTransport{opts.Upstream, opts.ID},
 		FlushInterval: flushInterval,
 		BufferPool:    &buffers,
 		ErrorHandler:  h.handleError,
@@ -103,6 +105,11 @@ func (nopStatsRecorder) Failed()  {}
 // to t, including those of an upgraded connection. If the response is truncated, Serve panics with
 // http.ErrAbortHandler, so that the viewer sees an error.
 func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorder) {
+	h.ServeFrom(h.upstream, w, req, t)
+}
+
+// ServeFrom is Serve with an upstream for this request.
+func (h *Handler) ServeFrom(upstream proxy.Fetcher, w http.ResponseWriter, req *http.Request, t StatsRecorder) {
 	rc := http.NewResponseController(w)
 	a := &deadlineWriter{
 		ResponseWriter: w, rc: rc, timeout: h.writeTimeout, stats: t, log: h.log, multiplexed: req.ProtoMajor > 1,
@@ -128,9 +135,11 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 		out.Body = up
 	}
 	if req.ContentLength == 0 && out.Header["Upgrade"] == nil {
-		h.relay(a, out)
+		h.relay(upstream, a, out)
 	} else {
-		h.proxy.ServeHTTP(a, withServerContext(out.WithContext(h.upstreamContext(out))))
+		reverse := h.proxy
+		reverse.Transport = headerFilterTransport{h, upstream}
+		reverse.ServeHTTP(a, withServerContext(out))
 	}
 	if a.panicked != nil {
 		panic(http.ErrAbortHandler)
@@ -138,14 +147,6 @@ func (h *Handler) Serve(w http.ResponseWriter, req *http.Request, t StatsRecorde
 	if !a.hasFinalDeadline {
 		a.extendDeadline() // for the last chunk and the trailers, which net/http sends when the handler returns
 	}
-}
-
-// upstreamContext returns the context of req with the header timeout.
-func (h *Handler) upstreamContext(req *http.Request) context.Context {
-	if h.headerTimeout.limit <= 0 {
-		return req.Context()
-	}
-	return context.WithValue(req.Context(), headerTimeoutKey{}, &h.headerTimeout)
 }
 
 // withServerContext adds an http.Server to the request's context, because ReverseProxy aborts a truncated response only
@@ -182,14 +183,14 @@ func (h *Handler) logFailure(req *http.Request, err error) {
 // A headerFilterTransport applies Response to each upstream response, before ReverseProxy's simpler removal of
 // hop-by-hop headers runs.
 type headerFilterTransport struct {
-	upstream http.RoundTripper
-	id       string
+	h        *Handler
+	upstream proxy.Fetcher
 }
 
 func (c headerFilterTransport) RoundTrip(req *http.Request) (*http.Response, error) {
-	res, err := c.upstream.RoundTrip(req)
+	res, err := c.upstream.Fetch(req, c.h.fetchOptions)
 	if err == nil {
-		Response(res, c.id)
+		Response(res, c.h.id)
 	}
 	return res, err
 }

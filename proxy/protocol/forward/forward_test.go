@@ -312,7 +312,7 @@ func TestTruncatedResponseIsAborted(t *testing.T) {
 				t.Errorf("length %q, HTTP/2 %v: read %q without an error", length, http2, b)
 			}
 		}
-		res, err := proxy.Fetch(httpOnlyHandler{f}).RoundTrip(httptest.NewRequest("GET", "/x", nil))
+		res, err := proxy.Fetch(httpOnlyHandler{f}, nil).RoundTrip(httptest.NewRequest("GET", "/x", nil))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"golang.org/x/net/http/httpguts"
+
+	"weir/proxy"
 )
 
 // isHopByHop reports whether a header is hop-by-hop even if Connection does not name it (RFC 9110 §7.6.1).
@@ -16,7 +18,7 @@ func isHopByHop(name string) bool {
 		"Http2-Settings", "Proxy-Authenticate", "Proxy-Authentication-Info", "Proxy-Authorization":
 		return true
 	}
-	return false
+	return name == proxy.OwnMediaHeader
 }
 
 // endToEnd lists the headers that are forwarded even if a client names them in Connection, which RFC 9110 §7.6.1

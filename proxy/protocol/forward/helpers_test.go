@@ -22,7 +22,7 @@ type fixedHostTransport struct {
 	host string
 }
 
-func (o fixedHostTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (o fixedHostTransport) Fetch(req *http.Request, _ proxy.FetchOptions) (*http.Response, error) {
 	u := *req.URL
 	out := new(http.Request)
 	*out = *req
@@ -32,7 +32,7 @@ func (o fixedHostTransport) RoundTrip(req *http.Request) (*http.Response, error)
 }
 
 // upstream starts an origin server for the duration of the test, and returns a transport to it.
-func upstream(t testing.TB, h http.HandlerFunc) http.RoundTripper {
+func upstream(t testing.TB, h http.HandlerFunc) proxy.Fetcher {
 	t.Helper()
 	s := httptest.NewServer(h)
 	tr := &http.Transport{DisableCompression: true, ExpectContinueTimeout: proxytest.Timeout}
@@ -66,7 +66,7 @@ func withViewer(h http.Handler) http.Handler {
 }
 
 // newHandler returns a Handler with the given write timeout. Zero selects one that no test reaches.
-func newHandler(t testing.TB, up http.RoundTripper, timeout time.Duration) *forward.Handler {
+func newHandler(t testing.TB, up proxy.Fetcher, timeout time.Duration) *forward.Handler {
 	if timeout == 0 {
 		timeout = 10 * proxytest.Timeout
 	}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/proxytest"
 )
@@ -35,7 +36,7 @@ func TestIsIcecastSource(t *testing.T) {
 // An acceptingOrigin accepts every encoder on one connection.
 type acceptingOrigin struct{ conn net.Conn }
 
-func (o acceptingOrigin) RoundTrip(*http.Request) (*http.Response, error) {
+func (o acceptingOrigin) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusOK, Body: o.conn}, nil
 }
 

@@ -3,8 +3,9 @@ package forward
 import (
 	"bytes"
 	"net"
-	"net/http"
 	"sync/atomic"
+
+	"weir/proxy/sys/tcp"
 )
 
 // icy starts the status line of a SHOUTcast response, which is otherwise HTTP/1.0.
@@ -61,9 +62,4 @@ func (c *ICYConn) translate(head []byte) []byte {
 }
 
 // CloseWrite half-closes the connection, for upgraded protocols.
-func (c *ICYConn) CloseWrite() error {
-	if w, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return w.CloseWrite()
-	}
-	return http.ErrNotSupported
-}
+func (c *ICYConn) CloseWrite() error { return tcp.CloseWrite(c.Conn) }

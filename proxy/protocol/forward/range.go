@@ -1,7 +1,6 @@
 package forward
 
 import (
-	"context"
 	"fmt"
 	"math"
 	"net/http"
@@ -67,33 +66,4 @@ func ResumeRequest(req *http.Request, first, last int64, validator string) *http
 	}
 	out.Body, out.ContentLength, out.TransferEncoding = nil, 0, nil
 	return out
-}
-
-// A Version identifies the file that a range request continues, if If-Range cannot, because the ETag is weak.
-type Version struct {
-	ETag, LastModified string
-}
-
-type versionKey struct{}
-
-// WithVersion returns a context whose range requests are of use only if they get bytes of v.
-func WithVersion(ctx context.Context, v Version) context.Context {
-	return context.WithValue(ctx, versionKey{}, v)
-}
-
-type restartKey struct{}
-
-// WithRestart returns a context whose range requests no viewer has received a part of yet. Another version of the file
-// is then better than a wait for the requested one.
-func WithRestart(ctx context.Context) context.Context {
-	return context.WithValue(ctx, restartKey{}, true)
-}
-
-// CanRestart reports whether ctx comes from WithRestart.
-func CanRestart(ctx context.Context) bool { return ctx.Value(restartKey{}) != nil }
-
-// VersionOf returns the value of WithVersion.
-func VersionOf(ctx context.Context) (v Version, ok bool) {
-	v, ok = ctx.Value(versionKey{}).(Version)
-	return v, ok
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/sys/tcp"
 )
 
@@ -38,13 +39,13 @@ func IsBuffered(body io.Reader) bool {
 }
 
 // relay sends out upstream, and writes the response to w.
-func (h *Handler) relay(w *deadlineWriter, out *http.Request) {
+func (h *Handler) relay(upstream proxy.Fetcher, w *deadlineWriter, out *http.Request) {
 	r := &responseRelay{w: w}
 	r.trace.Got1xxResponse = r.writeInterim
-	*out = *out.WithContext(httptrace.WithClientTrace(h.upstreamContext(out), &r.trace))
+	*out = *out.WithContext(httptrace.WithClientTrace(out.Context(), &r.trace))
 	u := *out.URL // the upstream may change it
 	out.URL, out.Body = &u, nil
-	res, err := h.proxy.Transport.RoundTrip(out)
+	res, err := headerFilterTransport{h, upstream}.RoundTrip(out)
 	r.mu.Lock()
 	r.hasResponse = true
 	r.mu.Unlock()

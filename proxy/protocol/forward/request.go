@@ -62,7 +62,7 @@ func isProxyHeader(name string) bool {
 	}
 	name = strings.ReplaceAll(strings.ToLower(name), "_", "-")
 	switch name {
-	case "forwarded", "x-real-ip", "weir-peer", "weir-viewer":
+	case "forwarded", "x-real-ip", "weir-peer", "weir-relay", "weir-viewer":
 		return true
 	}
 	return strings.HasPrefix(name, "x-forwarded-")

@@ -24,7 +24,7 @@ func Response(res *http.Response, id string) {
 }
 
 // IsBlank reports whether res is the 200 that net/http sends for a handler that has written nothing: it has no body,
-// and no field that describes one. Older releases of Weir respond like that to a request that a drain has canceled.
+// and no field that describes one. net/http responds like that if a handler returns without writing.
 func IsBlank(res *http.Response) bool {
 	if res.StatusCode != http.StatusOK || res.ContentLength != 0 {
 		return false

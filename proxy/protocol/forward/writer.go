@@ -142,9 +142,4 @@ func (t *upgradedConn) Write(b []byte) (n int, err error) {
 }
 
 // CloseWrite propagates the origin's half-close.
-func (t *upgradedConn) CloseWrite() error {
-	if c, ok := t.Conn.(interface{ CloseWrite() error }); ok {
-		return c.CloseWrite()
-	}
-	return http.ErrNotSupported
-}
+func (t *upgradedConn) CloseWrite() error { return tcp.CloseWrite(t.Conn) }

@@ -14,7 +14,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/wire"
-	"weir/proxy/monitor/outcome"
 )
 
 // ErrOtherMode is a Backend's error for a path that another mode serves. A connection belongs to one mode, so the
@@ -163,8 +162,7 @@ func (c *Conn) handleRequest(ctx context.Context, req *wire.Request) error {
 // refuse sends an error response. It returns errTooManyFailures if the connection should be closed.
 func (c *Conn) refuse(req *wire.Request, r *proxy.Refusal) error {
 	c.server.Refused(r.Reason)
-	recorder := cmp.Or(c.server.Recorder, outcome.Of(c.server.Gate))
-	recorder.Refuse(cmp.Or(c.denied, c.viewer), req.Method, r)
+	c.server.Recorder.Refuse(cmp.Or(c.denied, c.viewer), req.Method, r)
 	c.denied = nil
 	c.debug("request refused", zap.String("method", req.Method), zap.Error(r))
 	res := r.Response(req)

@@ -3,6 +3,7 @@ package rtsp
 import (
 	"bufio"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net"
@@ -31,6 +32,11 @@ func (f *fakeStream) Media() []sdp.Media                               { return 
 func (f *fakeStream) Describe(*proxy.Viewer) (b []byte, h wire.Header) { return []byte("v=0\r\n"), h }
 func (f *fakeStream) SSRC(track int) uint32                            { return uint32(track) }
 func (f *fakeStream) Datagrams() bool                                  { return true }
+
+func (*fakeStream) AddOptionsHeader(*proxy.Viewer, *wire.Header) {}
+func (*fakeStream) Casts() bool                                  { return false }
+func (*fakeStream) Cast(context.Context) (Stream, error)         { return nil, errors.ErrUnsupported }
+func (*fakeStream) Group(int) (*MulticastGroup, error)           { return nil, errors.ErrUnsupported }
 
 // A fakeBackend serves fakeStreams by path.
 type fakeBackend struct {
@@ -82,8 +88,9 @@ func (p *fakePlayer) Play(_ context.Context, c *Conn, _ *wire.Request, ok func(N
 	c.Out.Write(res) //nolint:errcheck // the client's read reports it
 	return nil
 }
-func (*fakePlayer) Pause()            {}
-func (*fakePlayer) Heard([]byte) bool { return true }
+func (*fakePlayer) Seeks(*wire.Request) bool { return false }
+func (*fakePlayer) Pause()                   {}
+func (*fakePlayer) Heard([]byte) bool        { return true }
 func (p *fakePlayer) End(reason string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -5,23 +5,6 @@ import (
 	"net/netip"
 )
 
-// A MulticastSource is a Stream that clients can request by multicast.
-type MulticastSource interface {
-	Stream
-	// Casts reports whether multicast is currently available.
-	Casts() bool
-	// Cast returns the stream to multicast: the source itself, or a live channel made from it. Errors are
-	// *proxy.Refusal.
-	Cast(ctx context.Context) (MulticastStream, error)
-}
-
-// A MulticastStream is a Stream whose tracks are sent to multicast groups.
-type MulticastStream interface {
-	Stream
-	// Group returns the destination of a track. Errors are *proxy.Refusal.
-	Group(track int) (*MulticastGroup, error)
-}
-
 // A MulticastGroup is the multicast destination of one track.
 type MulticastGroup struct {
 	Addr   netip.Addr
@@ -32,11 +15,9 @@ type MulticastGroup struct {
 
 // joinGroup fills in the multicast group of a track in t, and returns the stream that the track belongs to. All tracks
 // of a session belong to the same stream.
-func joinGroup(
-	ctx context.Context, s *Session, st MulticastSource, track int, t *Transport,
-) (cast MulticastStream, err error) {
+func joinGroup(ctx context.Context, s *Session, st Stream, track int, t *Transport) (cast Stream, err error) {
 	if s != nil {
-		cast = s.Stream.(MulticastStream)
+		cast = s.Stream
 	} else if cast, err = st.Cast(ctx); err != nil {
 		return nil, err
 	}

@@ -52,24 +52,11 @@ func (c *Conn) respond(ctx context.Context, req *wire.Request) (*wire.Response, 
 	res := okResponse(req, s) // the remaining methods are keepalives (RFC 2326 §10.8)
 	if req.Method == "OPTIONS" {
 		res.Header.Add("Public", proxy.RTSPMethods)
-		addOptionsHeader(s, &res.Header)
+		if s != nil {
+			s.Stream.AddOptionsHeader(s.viewer, &res.Header)
+		}
 	}
 	return res, nil
-}
-
-// An optionsStream is a Stream that reports changes since DESCRIBE in the responses to OPTIONS.
-type optionsStream interface {
-	AddOptionsHeader(*proxy.Viewer, *wire.Header)
-}
-
-// addOptionsHeader adds the headers of a session's stream. s may be nil.
-func addOptionsHeader(s *Session, h *wire.Header) {
-	if s == nil {
-		return
-	}
-	if stream, ok := s.Stream.(optionsStream); ok {
-		stream.AddOptionsHeader(s.viewer, h)
-	}
 }
 
 // validate rejects requests that are invalid for any stream.
@@ -208,9 +195,8 @@ func (c *Conn) setUp(ctx context.Context, req *wire.Request, s *Session) (*wire.
 // chooseTransport returns the first acceptable transport of a SETUP. s is nil for a new session.
 func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Request) (*Transport, error) {
 	allowUDP := !c.viewer.Secure && st.Datagrams() // media of a TLS session must not leave unencrypted
-	caster, isMulticastSource := st.(MulticastSource)
 	policy := transportPolicy{
-		tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && isMulticastSource && caster.Casts(),
+		tcp: true, udp: allowUDP && c.server.UDP != nil, multicast: allowUDP && st.Casts(),
 	}
 	if s != nil {
 		if err := s.checkNewTrack(c, st, number, &policy); err != nil {
@@ -224,9 +210,9 @@ func (c *Conn) chooseTransport(st Stream, number int, s *Session, req *wire.Requ
 func (c *Conn) sessionFor(
 	ctx context.Context, s *Session, st Stream, number int, t *Transport,
 ) (_ *Session, err error) {
-	var cast MulticastStream
+	var cast Stream
 	if t.Multicast {
-		if cast, err = joinGroup(ctx, s, st.(MulticastSource), number, t); err != nil {
+		if cast, err = joinGroup(ctx, s, st, number, t); err != nil {
 			return nil, err
 		}
 	}
@@ -322,9 +308,7 @@ func (c *Conn) play(ctx context.Context, req *wire.Request, s *Session) error {
 	s.backendMu.Lock()
 	defer s.backendMu.Unlock()
 	seeks := s.playRange != (NPTRange{}) && req.Header.Count("Range") > 0
-	if p, ok := s.Player.(Seeker); ok && !seeks {
-		seeks = p.Seeks(req)
-	}
+	seeks = seeks || s.Player.Seeks(req)
 	switch {
 	case s.hasEnded(): // it ended after the lookup
 		return &proxy.Refusal{Reason: proxy.NoSession}

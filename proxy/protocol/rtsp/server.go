@@ -53,6 +53,17 @@ type Stream interface {
 	Describe(v *proxy.Viewer) (text []byte, extra wire.Header) // SDP, and extra response headers
 	SSRC(track int) uint32
 	Datagrams() bool // reports whether the stream may be sent over UDP
+
+	// AddOptionsHeader reports changes since DESCRIBE in the response to OPTIONS.
+	AddOptionsHeader(*proxy.Viewer, *wire.Header)
+
+	// Casts reports whether multicast is currently available.
+	Casts() bool
+	// Cast returns the stream to multicast: the stream itself, or a live channel made from it. Errors are
+	// *proxy.Refusal.
+	Cast(ctx context.Context) (Stream, error)
+	// Group returns the destination of a track of a stream that Cast has returned. Errors are *proxy.Refusal.
+	Group(track int) (*MulticastGroup, error)
 }
 
 // A Player sends the media of one session. Calls are serialized, except for Heard.
@@ -61,18 +72,14 @@ type Player interface {
 	// ok to build the PLAY response, writes that response to c, and then sends media. Otherwise it returns a
 	// *proxy.Refusal.
 	Play(ctx context.Context, c *Conn, req *wire.Request, ok func(NPTRange, []TrackStart) []byte) error
+	// Seeks reports whether a PLAY asks for another time than the present of a live stream.
+	Seeks(req *wire.Request) bool
 	// Pause stops the media.
 	Pause()
 	// End releases the session's resources. It is called once, and must not block on the client.
 	End(reason string)
 	// Heard handles an RTCP packet that arrived over UDP, and reports whether it is valid. It must not retain pkt.
 	Heard(pkt []byte) bool
-}
-
-// A Seeker is the Player of a live stream that has a past.
-type Seeker interface {
-	// Seeks reports whether a PLAY asks for another time than the present.
-	Seeks(req *wire.Request) bool
 }
 
 // A ResponseWriter sends a connection's responses, and receives the interleaved frames from the client.
@@ -110,7 +117,7 @@ type Server struct {
 	Garbled func()             // called for each invalid RTCP datagram
 	UDP     *udp.Pair          // server ports for RTP and RTCP; nil disables UDP
 
-	// Recorder gets the refused requests. If it is nil, that of Gate does; see [outcome.Of].
+	// Recorder gets the refused requests. It may be nil.
 	Recorder *outcome.Recorder
 
 	orphanTimeout atomic.Int64 // nanoseconds

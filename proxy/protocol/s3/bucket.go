@@ -125,7 +125,7 @@ type SendFunc func(*http.Request) (*http.Response, error)
 // Do sends a signed request with send, and returns a *Rejection if the response is certainly one. It closes and removes
 // the body of any error, in which S3 may quote the access key and the session token.
 func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*http.Response, error) {
-	res, err := send(signed)
+	res, err := b.DoUnsigned(signed, send)
 	if err != nil {
 		return nil, err
 	}
@@ -149,6 +149,24 @@ func (b *Bucket) Do(signed *http.Request, extra http.Header, send SendFunc) (*ht
 	default:
 		b.errors.end("")
 	}
+	return res, nil
+}
+
+// DoUnsigned is the part of Do that also applies to a CORS preflight. It removes the headers X-Amz-*, which have the
+// object's metadata and the name of its KMS key. A 307 is a *Rejection, since a viewer could not sign for its target.
+func (b *Bucket) DoUnsigned(req *http.Request, send SendFunc) (*http.Response, error) {
+	res, err := send(req)
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode == http.StatusTemporaryRedirect {
+		res.Body.Close() // the response to HEAD has no code
+		return nil, b.rejectionOf(res.StatusCode, "TemporaryRedirect")
+	}
+	if res.StatusCode == http.StatusForbidden && res.Header["X-Amz-Request-Id"] != nil {
+		res.Header.Set("Content-Type", "application/xml") // the other sign of an object store; see search.OfHTTP
+	}
+	maps.DeleteFunc(res.Header, func(name string, _ []string) bool { return strings.HasPrefix(name, "X-Amz-") })
 	return res, nil
 }
 

@@ -33,6 +33,7 @@ var remedies = map[string]string{
 	"RequestTimeTooSkewed":         "the clock of the edge",
 	"AuthorizationHeaderMalformed": "the region",
 	"NoSuchBucket":                 "the name of the bucket",
+	"TemporaryRedirect":            "the region in the host name",
 	"PermanentRedirect":            "the region in the host name",
 }
 

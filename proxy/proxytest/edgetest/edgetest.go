@@ -58,8 +58,8 @@ func runFront(t testing.TB, c front.Config) (f *front.Front, stop func()) {
 			*d = 10 * proxytest.Timeout
 		}
 	}
-	setDefault(&c.Options.FirstByte)
-	setDefault(&c.Options.Idle)
+	setDefault(&c.Options.RequestTimeout)
+	setDefault(&c.Options.IdleTimeout)
 	c.Metrics, c.Log = prometheus.NewRegistry(), proxytest.Logger(t)
 	f, err := front.New(c)
 	if err != nil {

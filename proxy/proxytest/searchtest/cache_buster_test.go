@@ -16,7 +16,7 @@ func TestCacheBusterDoesNotStopAFailover(t *testing.T) {
 					frozenAt[s.name] = new(time.Time)
 					serveFrozen(s, 0, frozenAt[s.name], false, "")
 				}
-				e := startEdge(t, servers, nil, "-origin.check=0")
+				e := startEdge(t, servers, nil, "-origin.health-interval=0")
 				reload := func(times int) (origins map[string]int) {
 					origins = map[string]int{}
 					for range times {

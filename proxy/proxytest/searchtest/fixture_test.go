@@ -32,6 +32,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/wire"
 	"weir/proxy/proxytest"
+	"weir/proxy/traffic/builtin"
 	"weir/proxy/traffic/httprule"
 	"weir/splitter"
 )
@@ -311,7 +312,7 @@ type edge struct {
 	t        *testing.T
 	servers  map[string]*server
 	handlers map[mode]proxy.Handler
-	builders map[mode]proxy.ModeBuilder
+	builders map[mode]builtin.Builder
 	env      proxy.Env
 	gateAPI  http.Handler // see startWithGate
 	viewers  atomic.Uint32
@@ -334,7 +335,7 @@ func newEdge(t *testing.T, servers []*server, options map[*server]string, args .
 		}
 		e.work.Wait()
 	})
-	args = append(args, "-splitter.udp=", "-passthrough.udp=", "-passthrough.beat=0", "-origin.resolve=0",
+	args = append(args, "-splitter.udp=", "-passthrough.udp=", "-passthrough.flush-interval=0", "-origin.dns-interval=0",
 		"-cache.memory=16MiB")
 	for i, s := range servers {
 		host := fmt.Sprint("192.0.2.", i+1)
@@ -344,8 +345,10 @@ func newEdge(t *testing.T, servers []*server, options map[*server]string, args .
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	origins := origin.Flags(fs)
 	httprule.Flags(fs)
-	e.builders = map[mode]proxy.ModeBuilder{
-		relayed: passthrough.Flags(fs), filled: cache.Flags(fs), pulled: splitter.Flags(fs),
+	newSplitter := splitter.Flags(fs)
+	e.builders = map[mode]builtin.Builder{
+		relayed: passthrough.Flags(fs), filled: cache.Flags(fs),
+		pulled: func(env builtin.Env) (proxy.Mode, error) { return newSplitter(env, nil) },
 	}
 	proxytest.Must(t, fs.Parse(args))
 	e.Balancer = origin.NewBalancer(*origins, prometheus.NewRegistry(), zap.NewNop())
@@ -360,7 +363,7 @@ func newEdge(t *testing.T, servers []*server, options map[*server]string, args .
 func (e *edge) start() {
 	proxytest.Background(e.t, e.Run)
 	for _, name := range []mode{relayed, filled, pulled} {
-		m, err := e.builders[name](e.env)
+		m, err := e.builders[name](builtin.Env{Env: e.env, Origins: e, Catalog: e, Uplink: e.Uplink()})
 		proxytest.Must(e.t, err)
 		proxytest.Background(e.t, m.Run)
 		e.handlers[name], e.env.Next = m, m

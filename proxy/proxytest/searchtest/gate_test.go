@@ -16,7 +16,7 @@ import (
 
 // This file puts admission control in front of the edges of TestEdgeDoesNoHarm.
 
-// slotTTL is -admission.window, and the time that the gate takes to notice its end.
+// slotTTL is -admission.session-timeout, and the time that the gate takes to notice its end.
 const slotTTL = 32 * time.Second
 
 // startWithGate starts the edge with a gate in front of a mode. The gate shares the balancer's index.
@@ -27,9 +27,10 @@ func (e *edge) startWithGate(m mode) {
 		Options: *o, Peers: proxy.Alone, Metrics: e.env.Metrics, Log: e.env.Log, Streams: e.Uplink().Streams,
 	})
 	proxytest.Must(e.t, err)
-	e.gateAPI, e.env.Gate = gate.Admin(), gate
+	e.gateAPI, e.env.Gate = gate.Routes(gate), gate
 	e.start()
-	e.handlers[m] = gate.Wrap(e.handlers[m])
+	resolver, _ := e.handlers[m].(proxy.Resolver) // the splitter
+	e.handlers[m] = gate.Wrap(e.handlers[m], resolver)
 	proxytest.Background(e.t, gate.Run)
 }
 
@@ -66,13 +67,13 @@ func (s *site) streamsOf(viewer netip.Addr) (streams []string) {
 }
 
 // checkCount asserts that a player is one viewer of one stream. One that has guessed URLs before it got its first
-// manifest may count toward their folders, until those slots expire.
+// manifest, or in an outage, may count toward their folders, until those slots expire.
 func (x *trial) checkCount(p *play) {
 	hasEntry, from := false, segmentDuration // by then, the edges have seen the neighbor
 	for _, f := range p.fetches {
 		if f.req.URL.Path == p.site.entryPath() {
 			hasEntry = hasEntry || f.isServed()
-		} else if !hasEntry {
+		} else if !hasEntry || (x.isUnavailable(f) && f.kind() == segmentFile && f.listedBy == "") {
 			from = f.to + slotTTL
 		}
 		isPlaying := f.listedBy != "" && f.isServed() && f.to > from

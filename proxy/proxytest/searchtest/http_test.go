@@ -57,7 +57,7 @@ func testFrozenPlaylist(t *testing.T, lead int64, isDated bool) {
 	for _, s := range servers {
 		serveFrozen(s, 0, &frozenAt, isDated, "")
 	}
-	e := startEdge(t, servers, nil, "-origin.check=0")
+	e := startEdge(t, servers, nil, "-origin.health-interval=0")
 	first, live := e.originOf(proxied, "/hls/a.m3u8"), servers[0]
 	if first == live.name {
 		live = servers[1]
@@ -197,6 +197,7 @@ func TestPlaylistSessionStaysAtItsOrigin(t *testing.T) {
 					if w := e.request(proxied, "GET", dir+name+"?"+query, "", "Cookie", cookie); w.Code != 200 {
 						t.Fatalf("%s%s with %s%s: %d", dir, name, query, cookie, w.Code)
 					}
+					time.Sleep(3 * roundTrip) // for the other requests of a search
 					_, requests = takeRequests(servers)
 					return requests
 				}

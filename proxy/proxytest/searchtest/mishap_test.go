@@ -27,8 +27,8 @@ const (
 	playerTimeout = 10 * time.Second // without a byte, after which hls.js retries
 	playerTries   = 3
 	// extraWait is how much longer a viewer may wait through an edge than the fault can make it wait directly.
-	extraWait   = 2 * time.Second
-	fillTimeout = 30 * time.Second // -cache.timeout
+	extraWait    = 2 * time.Second
+	checkTimeout = 5 * time.Second
 
 	movieSize   = 3<<20 + 12345 // four slices
 	movies      = 3
@@ -108,9 +108,6 @@ func (x *mishap) run() {
 		edges[viewer%len(edges)].handlers[x.Mode].ServeHTTP(w, req.WithContext(proxy.WithViewer(req.Context(), v)))
 	}
 	allowedWait := x.directWait() + extraWait
-	if x.hasLostSliceAtTheOwner() {
-		allowedWait = fillTimeout + extraWait
-	}
 	for _, got := range x.runAudience(behind, throughEdge) {
 		if got.problem == "" && got.wait > allowedWait {
 			got.problem = fmt.Sprintf("a wait of %v, and directly at most %v", got.wait, x.directWait())
@@ -122,16 +119,9 @@ func (x *mishap) run() {
 	}
 }
 
-// In the following two situations, a cluster is known to be worse than a direct connection.
-
-// hasLostSliceAtTheOwner reports whether a body that one edge gets from another may stall. The retry of its viewer
-// joins that body, and does not reach the edge whose request is lost.
-func (p mishapPlan) hasLostSliceAtTheOwner() bool {
-	return p.Edges > 1 && !p.IsLive && p.Fault == lostRequest
-}
-
 // hasSlowVersionKnownOnlyToTheOwner reports whether an edge may have to search for its version of a movie while the
-// origin with that version is silent. It cannot tell that from a replaced file beside a hung mirror.
+// origin with that version is silent. It cannot tell that from a replaced file beside a hung mirror, and so is
+// known to be worse than a direct connection.
 func (p mishapPlan) hasSlowVersionKnownOnlyToTheOwner() bool {
 	hasVersions := !p.IsLive && p.HaveOwnTags && p.Replicas > 1 && !p.HasOneAddress
 	return p.Edges > 1 && hasVersions && p.Fault == hiccup
@@ -217,7 +207,8 @@ func (s *replicas) serve(ctx context.Context, w http.ResponseWriter, req *http.R
 	}
 	delay := s.delayAt(n)
 	if *isTraced {
-		s.t.Logf("%v replica %d: %s %s, after %v", s.elapsed(), n, req.URL, req.Header.Get("Range"), delay)
+		s.t.Logf("%v replica %d: %s %s for %q, after %v", s.elapsed(), n, req.URL, req.Header.Get("Range"),
+			req.Header.Get("X-Forwarded-For"), delay)
 	}
 	select {
 	case <-time.After(delay):
@@ -360,7 +351,8 @@ func checkMovie(body []byte) string {
 	return ""
 }
 
-// run returns the body. Like a player, it tries again only after a timeout.
+// run returns the body. Like a player, it tries again only after a timeout, or after the 503 that a newcomer to a movie
+// gets while the origin leaves its check unanswered.
 func (got *transfer) run(serve serveFunc) []byte {
 	for range playerTries {
 		ctx, cancel := context.WithCancel(context.Background())
@@ -371,7 +363,8 @@ func (got *transfer) run(serve serveFunc) []byte {
 		isInTime := ctx.Err() == nil
 		w.timeout.Stop()
 		cancel()
-		if isInTime {
+		lacksVerdict := w.Code == http.StatusServiceUnavailable && time.Since(began) >= checkTimeout
+		if isInTime && !(lacksVerdict && path.Ext(got.path) == ".mp4") {
 			if w.Code != http.StatusOK {
 				got.problem = fmt.Sprint("status ", w.Code)
 			}

@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 	"weir/proxy/policy/search"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/cluster"
@@ -52,9 +51,13 @@ const (
 // verdictTTL is how long an edge may admit a credential after an origin has accepted it.
 const verdictTTL = 30 * time.Second
 
-// Each seed draws three worlds. In a fleet, a viewer of any mode is served if any origin can. In a trial, one audience
+// periods is the length of a run in units of verdictTTL.
+const periods = int((steps*segmentDuration + verdictTTL - 1) / verdictTTL)
+
+// Each seed draws four worlds. In a fleet, a viewer of any mode is served if any origin can. In a trial, one audience
 // plays a stream directly and through an edge, and the direct run says what is right. A mishap does the same with
-// origins that falter. Repeat one with -run NoHarm/^SEED$ -seeds 2000 -trace-origins.
+// origins that falter. In a packaging, one of several packagers fails. Repeat one with -run NoHarm/^SEED$ -seeds 2000
+// -trace-origins.
 func TestEdgeDoesNoHarm(t *testing.T) {
 	for seed := range *seeds {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
@@ -62,11 +65,17 @@ func TestEdgeDoesNoHarm(t *testing.T) {
 			t.Run("fleet", func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { newFleet(t, rand.New(rand.NewPCG(seed, 0))).run() })
 			})
+			t.Run("on demand", func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { drawOnDemand(t, seed).run() })
+			})
 			t.Run("trial", func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { drawTrial(t, seed).run() })
 			})
 			t.Run("mishap", func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) { drawMishap(t, seed).run() })
+			})
+			t.Run("packaging", func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { drawPackaging(t, seed).run() })
 			})
 		})
 	}
@@ -203,7 +212,8 @@ func (x *trial) startEdges(s *site) (edges []*edge) {
 
 // join makes e an edge of a cluster, and returns its listener for the others.
 func (e *edge) join(peers cluster.Simulation) *proxytest.PipeListener {
-	e.env.Upstream = cluster.Simulate(peers, e)
+	u := cluster.Simulate(peers, e, e)
+	e.env.Upstream, e.env.Neighbors = u, proxy.Neighbors{Directory: u, Edges: u, Membership: u}
 	l, peer := proxytest.NewPipeListener(), proxy.Viewer{Addr: netip.MustParseAddrPort("10.0.0.9:1"), Peer: true}
 	s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		v := peer
@@ -369,7 +379,7 @@ func (x *trial) checkProtection(p *play, got *fetch) {
 	if id := sessionID.FindStringSubmatch(got.text); id != nil && id[1] != p.Addr.String() {
 		x.failf("at %v, %v gets the session %s in %s", got.from, p.Addr, id[0], got.req.URL)
 	}
-	if strings.Contains(got.text, optional.PlacementHeader) {
+	if strings.Contains(got.text, proxy.PlacementHeader) {
 		x.failf("at %v, %v sees the name of an origin in %s", got.from, p.Addr, got.req.URL)
 	}
 	if s.prefetched != "" {
@@ -381,10 +391,12 @@ func (x *trial) checkProtection(p *play, got *fetch) {
 	if !got.isServed() || s.hasSession(got.req) && s.admits(got.req, max(0, got.from-verdictTTL-s.Delay)) {
 		return
 	}
-	isShareable := !slices.Contains([]string{"private", "no-store"}, s.CacheControl)
+	hasLifetime := x.mode == filled && x.declared == nil && strings.Contains(s.CacheControl, "max-age")
 	switch {
-	case x.mode == filled && x.declared == nil && strings.Contains(s.CacheControl, "public"):
-	case x.mode == filled && x.declared == nil && isShareable && (x.unkeyed || s.Check == byAddress):
+	case hasLifetime && (x.unkeyed || strings.Contains(s.CacheControl, "public")):
+	case hasLifetime && s.Check == byAddress && s.AdmitsEdge:
+	case x.mode == filled && x.declared == nil && p.ValidUntil > 0 && (x.unkeyed || s.Check == byAddress):
+		// The verdict of its check outlasts the run.
 	case x.isNearOutage(got) && s.Failure != "frozen" && p.ValidUntil > 0:
 		// It had been accepted, and may continue while the origins are down.
 	default:
@@ -408,7 +420,6 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 		}
 	}
 	origins := p.servers()
-	periods := int((steps*segmentDuration + verdictTTL - 1) / verdictTTL)
 	extraPerFailure := origins + min(origins-1, search.ExtraAttempts)
 	extra := x.edges*behind.folders()*(extraPerFolder+3*origins) + failures*extraPerFailure
 	extra += viewers * periods * extraPerViewer
@@ -422,13 +433,19 @@ func (x *trial) checkCost(behind, alone *site, plays, direct []*play) {
 			directRequests, extra)
 	}
 	extra = segmentSize * (x.vainSegments(behind) + viewers*extraSegmentsPerViewer + shared)
-	if x.declared != nil && p.IgnoresRange { // for the checks
-		extra += segmentSize * viewers * periods * checksPerViewer
-	}
+	extra += segmentSize * x.segmentsForChecks()
 	if bytes > directBytes+extra {
 		x.failf("the origins send %d bytes of media through the edge, and %d directly; %d more are allowed",
 			bytes, directBytes, extra)
 	}
+}
+
+// segmentsForChecks returns how many whole segments origins that ignore Range may send in response to checks.
+func (x *trial) segmentsForChecks() int {
+	if x.mode != filled || !x.policy.IgnoresRange {
+		return 0
+	}
+	return len(x.accounts) * periods * checksPerViewer
 }
 
 // vainSegments returns how many segments the edges may fetch in vain for any number of viewers. Prefetch is ahead in
@@ -444,7 +461,7 @@ func (x *trial) checkShield(s *site, plays []*play) {
 	extra := len(plays) * extraSegmentsPerViewer
 	switch {
 	case x.mode == filled && s.isPublic():
-		extra = x.vainSegments(s)
+		extra = x.vainSegments(s) + x.segmentsForChecks()
 	case x.declared == nil, s.FailsFor > 0, s.IgnoresRange, s.CacheControl == "no-store", s.Sessions == wowza:
 		return
 	case x.edges > 1 && s.CacheControl == "no-cache" && !s.Validators:
@@ -465,7 +482,7 @@ func (x *trial) checkShield(s *site, plays []*play) {
 }
 
 // checkPlaylistShield asserts that healthy origins send a public playlist twice per target duration, once the edge has
-// had time to learn that it is the same for all viewers.
+// had time to learn that it is the same for all viewers. Each edge also has a viewer checked for each verdictTTL.
 func (x *trial) checkPlaylistShield(s *site) {
 	if x.mode != filled || !s.isPublic() || s.FailsFor > 0 {
 		return
@@ -479,7 +496,7 @@ func (x *trial) checkPlaylistShield(s *site) {
 		}
 	}
 	for name, n := range sent {
-		if limit := 1 + int(2*(to-from)/segmentDuration); n > limit {
+		if limit := 1 + int(2*(to-from)/segmentDuration) + x.edges; n > limit {
 			x.failf("the origins send %s %d times in %v, want at most %d", name, n, to-from, limit)
 		}
 	}

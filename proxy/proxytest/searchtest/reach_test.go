@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/cluster"
 )
@@ -69,13 +68,14 @@ func (v gossipView) Holders(key string) (all []proxy.Holder) {
 
 // A route is the way from an edge to the origins. While it is cut, it drops all packets.
 type route struct {
-	isCut atomic.Bool
-	only  string // if not empty, only the packets for this port are dropped
+	isCut       atomic.Bool
+	blocksDials atomic.Bool // it drops only the packets of new connections
+	only        string      // if not empty, only the packets for this port are dropped
 }
 
 // await blocks while the packets for addr are dropped.
 func (r *route) await(ctx context.Context, addr string) error {
-	for r.isCut.Load() && strings.HasSuffix(addr, r.only) {
+	for (r.isCut.Load() || r.blocksDials.Load()) && strings.HasSuffix(addr, r.only) {
 		if !proxy.Sleep(ctx, time.Second) { // as TCP retransmits
 			return ctx.Err()
 		}
@@ -106,12 +106,17 @@ type routedCluster struct {
 	delay     atomic.Int64 // of the origins' responses
 	status    atomic.Int32
 	files     atomic.Int32 // that viewers have requested
-	peerHops  atomic.Int32
+	peerHops  hopCounts
 	wasCutOff [3]atomic.Bool
 }
 
 // withRoutedCluster runs f on simulated time. The edges that are listed in older run a release without the judge.
 func withRoutedCluster(t *testing.T, origins int, older []int, f func(*routedCluster)) {
+	withRoutedClusterAt(t, origins, "", older, f)
+}
+
+// withRoutedClusterAt is withRoutedCluster with options for the first origin.
+func withRoutedClusterAt(t *testing.T, origins int, options string, older []int, f func(*routedCluster)) {
 	synctest.Test(t, func(t *testing.T) {
 		c, announcements := &routedCluster{t: t, origins: newServers(origins)}, &gossip{}
 		c.status.Store(http.StatusOK)
@@ -127,7 +132,7 @@ func withRoutedCluster(t *testing.T, origins int, older []int, f func(*routedClu
 		listeners := map[string]*proxytest.PipeListener{}
 		peers.Dial = func(_ context.Context, _, addr string) (net.Conn, error) { return listeners[addr].Dial() }
 		for i, name := range peers.Edges {
-			e, r := newEdge(t, c.origins, nil), &route{}
+			e, r := newEdge(t, c.origins, map[*server]string{c.origins[0]: options}), &route{}
 			e.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
 				if err := r.await(ctx, addr); err != nil {
 					return nil, err
@@ -150,19 +155,26 @@ func withRoutedCluster(t *testing.T, origins int, older []int, f func(*routedClu
 			e.handlers[filled] = hopCounter{e.handlers[filled], &c.peerHops}
 		}
 		proxytest.Go(t, c.watchAlerts)
-		c.fetch(time.Second, 0, 1, 2)
+		if options == "" { // a max would refuse some
+			c.fetch(time.Second, 0, 1, 2)
+		}
 		f(c)
 	})
 }
 
+// hopCounts are the requests between edges.
+type hopCounts struct{ fills, checks atomic.Int32 }
+
 type hopCounter struct {
 	proxy.Handler
-	hops *atomic.Int32
+	hops *hopCounts
 }
 
 func (h hopCounter) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if r.Method == http.MethodGet && proxy.ViewerFrom(r.Context()).Peer {
-		h.hops.Add(1)
+	if r.Header[proxy.RelayHeader] != nil {
+		h.hops.checks.Add(1)
+	} else if r.Method == http.MethodGet && proxy.ViewerFrom(r.Context()).Peer {
+		h.hops.fills.Add(1)
 	}
 	h.Handler.ServeHTTP(w, r)
 }
@@ -228,7 +240,7 @@ func TestEdgeWithoutOriginsFetchesThroughOthers(t *testing.T) {
 			c.wantCutOff(0)
 			c.routes[0].isCut.Store(false)
 			c.wait(5 * time.Second)
-			route := optional.Route{Edge: "edge 10.0.0.1", Path: "/s/1.ts", IsHTTP: true}
+			route := proxy.OriginRoute{Edge: "edge 10.0.0.1", Path: "/s/1.ts", IsHTTP: true}
 			for i, e := range c.edges {
 				if len(e.Alerts()) > 0 || e.StandIns(route) != nil {
 					t.Errorf("after the repair, edge %d has %v and the stand-ins %v", i, e.Alerts(), e.StandIns(route))
@@ -257,7 +269,7 @@ func TestNoFillLoopsBetweenEdges(t *testing.T) {
 			for _, i := range cut {
 				c.routes[i].isCut.Store(true)
 			}
-			c.peerHops.Store(0)
+			c.peerHops.fills.Store(0)
 			c.files.Store(1000)
 			var rounds sync.WaitGroup
 			for range 100 { // while the edges learn of it
@@ -265,8 +277,10 @@ func TestNoFillLoopsBetweenEdges(t *testing.T) {
 				c.wait(100 * time.Millisecond)
 			}
 			rounds.Wait()
-			if hops, files := c.peerHops.Load(), c.files.Load()-1000; hops > 2*files {
-				t.Errorf("older %v, cut %v: %d requests between edges for %d files", older, cut, hops, files)
+			fills, checks, files := c.peerHops.fills.Load(), c.peerHops.checks.Load(), c.files.Load()-1000
+			if max(fills, checks) > 2*files {
+				t.Errorf("older %v, cut %v: %d fills and %d checks between edges for %d files", older, cut, fills, checks,
+					files)
 			}
 			c.fetch(time.Second/2, 0, 1, 2)
 			c.wantCutOff(cut...)
@@ -284,7 +298,7 @@ func TestPoolsAreJudgedSeparately(t *testing.T) {
 		c.routes[0].isCut.Store(true)
 		c.wait(12 * time.Second)
 		for isHTTP, want := range map[bool]int{false: 2, true: 0} {
-			route := optional.Route{Edge: "edge 10.0.0.1", Path: "/s", IsHTTP: isHTTP}
+			route := proxy.OriginRoute{Edge: "edge 10.0.0.1", Path: "/s", IsHTTP: isHTTP}
 			if got := c.edges[1].StandIns(route); len(got) != want {
 				t.Errorf("HTTP: %v: the stand-ins are %v", isHTTP, got)
 			}

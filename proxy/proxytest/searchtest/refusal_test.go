@@ -25,7 +25,7 @@ func TestExpiredLinkDoesNotReachTheBackup(t *testing.T) {
 				servers := newServers(2)
 				servers[0].handler = func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusGone) }
 				servers[1].handler = func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("media")) }
-				e := startEdge(t, servers, map[*server]string{servers[1]: "#backup"}, "-origin.check=0")
+				e := startEdge(t, servers, map[*server]string{servers[1]: "#backup"}, "-origin.health-interval=0")
 				if got := e.request(m, "GET", c.target, "", c.header...).Code; got != c.want {
 					t.Errorf("%s, %v: got %d", m, c, got)
 				}

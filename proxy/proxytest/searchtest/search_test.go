@@ -308,7 +308,7 @@ func TestSilentOriginDelaysNoOther(t *testing.T) {
 		servers := newPool(3, 2)
 		servers[1].isSlow = true
 		e := startEdge(t, servers, map[*server]string{servers[0]: "#weight=1000"},
-			"-origin.check=0", "-origin.balance=hash")
+			"-origin.health-interval=0", "-origin.balance=hash")
 		if v := e.wantStatus(200, m, "/s"); v.wait > 8*roundTrip {
 			t.Errorf("the viewer waited %v", v.wait)
 		}

@@ -324,7 +324,8 @@ func (s *site) handler(n int) http.HandlerFunc {
 		s.exchanges = append(s.exchanges, exchange{s.elapsed(), req.Method, req.URL, client, res.Code, res.Body.Len()})
 		s.logf("origin %d: %d for %s %s %v", n, res.Code, req.Method, req.URL, req.Header)
 		if req.Method == http.MethodGet && kindOf(req.URL) == segmentFile {
-			if s.Sessions == go2rtc && req.URL.Query().Has("id") && client == "" {
+			seeksPermission := req.Header.Get("Range") == "bytes=0-0" && strings.Contains(s.CacheControl, "max-age")
+			if s.Sessions == go2rtc && req.URL.Query().Has("id") && client == "" && !seeksPermission {
 				s.prefetched = req.URL.String()
 			}
 		}

@@ -1,5 +1,5 @@
-// Package admin serves a node's admin API: health checks, metrics, the status as JSON, profiles, the log
-// level, and the routes of parts that implement [proxy.AdminProvider].
+// Package admin serves a node's admin API: health checks, metrics, the status as JSON, profiles, and the routes
+// in Config.Routes.
 //
 // It has no TLS, and knows parts only through Ready, Status and Ping. Its own routes change nothing but the log level;
 // those in Config.Routes may change more.
@@ -71,8 +71,7 @@ func ClientFlags(fs *flag.FlagSet) *Options {
 	return o
 }
 
-// A NamedPart is a component with the name that identifies it in /readyz, in /status.json and in the path of its own
-// routes.
+// A NamedPart is a component with the name that identifies it in /readyz and in /status.json.
 type NamedPart struct {
 	Name string // unique; lower-case letters, digits and dashes
 	Part proxy.Part
@@ -87,6 +86,12 @@ type Config struct {
 	Routes  map[string]http.HandlerFunc // additional routes by pattern; they need authorization
 	Estate  *inherit.State              // provides an inherited listener
 	Log     *zap.Logger
+
+	// ServesLogLevel adds GET and PUT /log/level, for a node whose Routes cannot set the level.
+	ServesLogLevel bool
+
+	// IsDrained, if set, reports whether an operator has drained the node.
+	IsDrained func() bool
 
 	// ProxyProtocol lists the hosts that may begin a connection with a PROXY protocol header.
 	ProxyProtocol []netip.Prefix

@@ -36,18 +36,10 @@ func (fakePart) Run(context.Context) error { return nil }
 func (p fakePart) Status() any             { return p.status }
 func (p fakePart) Ready() error            { return p.ready }
 
-// An adminerPart is a fakePart with its own admin routes.
-type adminerPart struct {
-	fakePart
-	pages http.Handler
-}
-
-func (p adminerPart) Admin() http.Handler { return p.pages }
-
 func config(parts ...NamedPart) Config {
 	return Config{
 		Parts: slices.Clone(parts), Level: zap.NewAtomicLevel(), Metrics: prometheus.NewRegistry(),
-		Version: "1.2.3", Log: zap.NewNop(),
+		Version: "1.2.3", Log: zap.NewNop(), ServesLogLevel: true,
 	}
 }
 
@@ -164,29 +156,19 @@ func TestNewRejectsBadConfig(t *testing.T) {
 	f("127.0.0.1:0", "")
 }
 
-// A part's name does not shadow the built-in routes.
-func TestPartNamedLikeAPath(t *testing.T) {
-	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	var parts []NamedPart
-	for _, n := range []string{"livez", "metrics", "debug", "log"} {
-		parts = append(parts, NamedPart{n, adminerPart{pages: pages}})
-	}
-	a := start(t, Options{}, config(parts...))
+// Additional routes get any method, and do not shadow the built-in ones.
+func TestAdditionalRoutes(t *testing.T) {
+	echo := func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Method, " ", r.URL.Path) }
+	c := config()
+	c.Routes = map[string]http.HandlerFunc{"/livez/": echo, "/metrics/": echo, "/debug/": echo, "/log/": echo}
+	a := start(t, Options{}, c)
 	if got := get200(t, a, "/log/level").body; !strings.Contains(got, "info") {
 		t.Errorf("/log/level = %q", got)
 	}
 	get200(t, a, "/debug/pprof/goroutine?debug=1")
-	if got := get200(t, a, "/debug/other").body; got != "part" {
-		t.Errorf("/debug/other = %q, want the part's page", got)
-	}
-}
-
-func TestPartPages(t *testing.T) {
-	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, r.Method, " ", r.URL.Path) })
-	a := start(t, Options{}, config(NamedPart{"cache", adminerPart{pages: pages}}))
-	got := request(t, "POST", a.Addr().String(), "/cache/purge/x", "")
-	if got.code != 200 || got.body != "POST /purge/x" {
-		t.Errorf("POST /cache/purge/x = %d %q", got.code, got.body)
+	got := request(t, "POST", a.Addr().String(), "/debug/other", "")
+	if got.code != 200 || got.body != "POST /debug/other" {
+		t.Errorf("POST /debug/other = %d %q", got.code, got.body)
 	}
 }
 
@@ -352,7 +334,9 @@ func TestShutdownDoesNotWaitForStuckPart(t *testing.T) {
 				}
 			})
 			pipes := proxytest.NewPipeListener()
-			a := newAdmin(Options{}, config(NamedPart{"stuck", adminerPart{pages: pages}}), pipes)
+			conf := config()
+			conf.Routes = map[string]http.HandlerFunc{"/stuck/": pages}
+			a := newAdmin(Options{}, conf, pipes)
 			stop := proxytest.Background(t, a.Run)
 			for _, request := range []string{"GET /livez HT", "GET /stuck/ HTTP/1.1\r\nHost: localhost\r\n\r\n"} {
 				c, err := pipes.Dial()
@@ -386,5 +370,3 @@ func TestFlags(t *testing.T) {
 		t.Errorf("parsed = %+v, %v", *o, err)
 	}
 }
-
-var _ proxy.AdminProvider = adminerPart{}

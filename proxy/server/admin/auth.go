@@ -66,8 +66,7 @@ func (g *authorizer) protect(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		code, reason := g.authorize(r)
 		if code == http.StatusUnauthorized {
-			w.Header().Add("WWW-Authenticate", "Bearer")
-			w.Header().Add("WWW-Authenticate", `Basic realm="weir"`) // makes browsers show a login prompt
+			challenge(w.Header(), r)
 		}
 		if code != 0 {
 			http.Error(w, reason, code)
@@ -75,6 +74,15 @@ func (g *authorizer) protect(next http.Handler) http.Handler {
 		}
 		next.ServeHTTP(w, r)
 	})
+}
+
+// challenge adds the challenges of a 401 response. That for Basic makes a browser show a login prompt, and hold back
+// the response meanwhile. A script that reports the rejection itself avoids it with ?prompt=none.
+func challenge(h http.Header, r *http.Request) {
+	h.Add("WWW-Authenticate", "Bearer")
+	if r.URL.Query().Get("prompt") != "none" {
+		h.Add("WWW-Authenticate", `Basic realm="weir"`)
+	}
 }
 
 // authorize returns 0 if r is allowed, and otherwise a status code and a message.

@@ -19,7 +19,9 @@ var healthPaths = []string{"/livez", "/healthz", "/readyz", "/readyz?verbose"}
 
 func guardedConfig() Config {
 	pages := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "part") })
-	return config(NamedPart{"cache", adminerPart{fakePart{ready: proxy.DegradedError("10.9.8.7 is away")}, pages}})
+	c := config(NamedPart{"cache", fakePart{ready: proxy.DegradedError("10.9.8.7 is away")}})
+	c.Routes = map[string]http.HandlerFunc{"/cache/": pages}
+	return c
 }
 
 // expectStatus requests each path and checks the status code. It returns the last response.
@@ -143,7 +145,9 @@ func TestConfiguredHost(t *testing.T) {
 func TestCrossOriginRequestsAreRejected(t *testing.T) {
 	acted := 0
 	pages := http.HandlerFunc(func(http.ResponseWriter, *http.Request) { acted++ })
-	a := start(t, Options{}, config(NamedPart{"admission", adminerPart{pages: pages}}))
+	c := config()
+	c.Routes = map[string]http.HandlerFunc{"/admission/": pages}
+	a := start(t, Options{}, c)
 	for _, method := range []string{"POST", "PUT", "DELETE"} {
 		for _, from := range [][]string{
 			{"Origin", "http://evil.example"},

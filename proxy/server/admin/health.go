@@ -12,7 +12,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
-	"weir/proxy/optional"
 )
 
 // A readinessState is the outcome of a readiness check, as shown to operators.
@@ -90,7 +89,7 @@ const startupDelay = 20 * time.Second
 
 // Alerts returns an alert for a drain, and then one for each part that is degraded, or is not ready after the start.
 func (a *Admin) Alerts() (all []alert.Alert) {
-	if a.draining.Load() || a.isDrainRequested() {
+	if a.isDraining() {
 		all = append(all, alert.Alert{
 			Kind: alert.Draining, Message: "draining, so load balancers send no new viewers", Cause: alert.Drain,
 		})
@@ -123,7 +122,7 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 		}
 		all = append(all, c)
 		if c.State == stateFailed {
-			failures = append(failures, partError{c.err, p.Name})
+			failures = append(failures, &proxy.PartError{Part: p.Name, Err: c.err})
 		}
 	}
 	return all, errors.Join(failures...)
@@ -132,17 +131,6 @@ func (a *Admin) checks(excluded ...string) (all []readinessResult, err error) {
 // overloadCheck is the name that excludes overload. Excluding all of admission control would also hide a drain through
 // the admin API, and missing JWT keys.
 const overloadCheck = "overload"
-
-// A partError lets the health checks on other ports exclude a part.
-type partError struct {
-	error
-	name string
-}
-
-var _ optional.PartError = partError{}
-
-func (e partError) Part() string  { return e.name }
-func (e partError) Unwrap() error { return e.error }
 
 // readyz reports whether the node accepts viewers, and with ?verbose the state of each part. Only authorized requests
 // see the reasons, which may name origins.

@@ -10,6 +10,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"go.uber.org/zap"
+	"go.uber.org/zap/zapcore"
 
 	"weir/proxy"
 	"weir/proxy/format/problem"
@@ -37,8 +38,10 @@ func (a *Admin) routes() http.Handler {
 	}
 	guarded("GET /status.json", a.serveStatus)
 	mux.Handle("GET /metrics", a.auth.protectMetrics(a.metricsHandler()))
-	guarded("GET /log/level", a.serveLogLevel)
-	guarded("PUT /log/level", a.serveLogLevel)
+	if a.conf.ServesLogLevel {
+		guarded("GET /log/level", a.serveLogLevel)
+		guarded("PUT /log/level", a.serveLogLevel)
+	}
 	// /debug/pprof/cmdline is left out, because flags may contain credentials.
 	guarded("GET /debug/pprof/", pprof.Index)
 	guarded("GET /debug/pprof/profile", pprof.Profile)
@@ -47,11 +50,6 @@ func (a *Admin) routes() http.Handler {
 	guarded("POST /debug/pprof/symbol", pprof.Symbol)
 	for pattern, h := range a.conf.Routes {
 		guarded(pattern, h)
-	}
-	for _, p := range a.conf.Parts {
-		if adminer, ok := p.Part.(proxy.AdminProvider); ok {
-			guarded("/"+p.Name+"/", http.StripPrefix("/"+p.Name, adminer.Admin()).ServeHTTP)
-		}
 	}
 	return a.reportPanics(withHeaders(withJSONErrors(mux)))
 }
@@ -120,6 +118,17 @@ func (a *Admin) serveLogLevel(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", "application/json") // zap writes JSON, but does not say so
 	a.conf.Level.ServeHTTP(w, r)
+	a.reportLevelChange(before)
+}
+
+// SetLogLevel changes the node's log level.
+func (a *Admin) SetLogLevel(level zapcore.Level) {
+	before := a.conf.Level.Level()
+	a.conf.Level.SetLevel(level)
+	a.reportLevelChange(before)
+}
+
+func (a *Admin) reportLevelChange(before zapcore.Level) {
 	if now := a.conf.Level.Level(); now != before {
 		a.log.Info("log level changed", zap.Stringer("from", before), zap.Stringer("to", now))
 	}

@@ -1,15 +1,11 @@
 package admin
 
 import (
-	"bytes"
 	"encoding/json"
 	"net/http"
-	"net/url"
 	"time"
 
 	"go.uber.org/zap"
-
-	"weir/proxy"
 )
 
 // statusResponse is the body of /status.json.
@@ -47,7 +43,7 @@ func (a *Admin) Summary() Summary {
 	checks, err := a.checks()
 	s := Summary{
 		Version: a.conf.Version, Uptime: int64(time.Since(a.started).Seconds()), Ready: err == nil,
-		Draining: a.draining.Load() || a.isDrainRequested(), LogLevel: a.conf.Level.String(),
+		Draining: a.isDraining(), LogLevel: a.conf.Level.String(),
 	}
 	for _, c := range checks {
 		if c.State != stateOK {
@@ -75,21 +71,7 @@ func (a *Admin) serveStatus(w http.ResponseWriter, _ *http.Request) {
 	enc.Encode(a.status()) //nolint:errcheck // the client has disconnected
 }
 
-// isDrainRequested reports whether an operator has drained the node, which admission control's /drain route knows.
-func (a *Admin) isDrainRequested() bool {
-	for _, p := range a.conf.Parts {
-		if provider, ok := p.Part.(proxy.AdminProvider); ok && p.Name == "admission" {
-			var response responseRecorder
-			provider.Admin().ServeHTTP(&response, &http.Request{Method: http.MethodGet, URL: &url.URL{Path: "/drain"}})
-			var state struct{ Draining bool }
-			return json.Unmarshal(response.Bytes(), &state) == nil && state.Draining
-		}
-	}
-	return false
+// isDraining reports whether the node drains for a shutdown, or at an operator's request.
+func (a *Admin) isDraining() bool {
+	return a.draining.Load() || (a.conf.IsDrained != nil && a.conf.IsDrained())
 }
-
-// A responseRecorder is an [http.ResponseWriter] that keeps only the body.
-type responseRecorder struct{ bytes.Buffer }
-
-func (*responseRecorder) Header() http.Header { return http.Header{} }
-func (*responseRecorder) WriteHeader(int)     {}

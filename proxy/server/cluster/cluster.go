@@ -29,6 +29,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"net/netip"
 	"sync"
@@ -65,10 +66,13 @@ type Cluster struct {
 	views      membershipCache
 	syncs      inFlightSyncs
 	rejections map[rejectReason]*atomic.Uint64
-	upstream   *Upstream                // nil if edges do not share pulls and fills
-	control    *http.ServeMux           // nil without HandleControl
-	lacksKeys  bool                     // edges are meant to share, but cannot authenticate
-	listeners  map[string]*peerListener // by ALPN name; not modified after Run starts
+	upstream   *Upstream      // nil if edges do not share pulls and fills
+	control    *http.ServeMux // nil without HandleControl
+	lacksKeys  bool           // edges are meant to share, but cannot authenticate
+
+	// dial opens a connection to the service of a peer with the given ALPN name.
+	dial      func(ctx context.Context, n *Node, protocol string) (net.Conn, error)
+	listeners map[string]*peerListener // by ALPN name; not modified after Run starts
 
 	udpFailures udpFailures
 
@@ -122,7 +126,8 @@ func newCluster(cfg Config, t gossipTimings) (*Cluster, error) {
 	if err := c.bind(cfg.Estate); err != nil {
 		return nil, err
 	}
-	c.OnChange(c.sharingLogger())
+	c.dial = c.dialTLS
+	c.OnChange(c.warnOfMissingKeys())
 	cfg.Metrics.MustRegister(metricsCollector{c})
 	return c, nil
 }

@@ -39,7 +39,7 @@ type ControlResponse struct {
 	Edge string // its name
 	Code int
 	Body []byte
-	Err  error // no response arrived; [errors.ErrUnsupported] if the edge runs an older release
+	Err  error // no response arrived; [errors.ErrUnsupported] if the node has no keys
 }
 
 // HandleControl registers a handler for other edges' control requests, with a pattern as for [http.ServeMux].
@@ -117,11 +117,10 @@ func (c *Cluster) Control(ctx context.Context, requests map[string]ControlReques
 }
 
 func (c *Cluster) sendControl(ctx context.Context, t *http.Transport, n *Node, r ControlRequest) (int, []byte, error) {
-	if !c.usesTLS(n) {
+	if !n.has(featureTLS) || len(c.keys()) == 0 {
 		return 0, nil, errors.ErrUnsupported
 	}
-	ctx, base, _ := c.httpTarget(ctx, n) // fails only without TLS
-	req, err := http.NewRequestWithContext(ctx, r.Method, base.String()+r.Target, bytes.NewReader(r.Body))
+	req, err := http.NewRequestWithContext(ctx, r.Method, baseURL(n).String()+r.Target, bytes.NewReader(r.Body))
 	if err != nil {
 		return 0, nil, err
 	}

@@ -13,7 +13,6 @@ import (
 	"go.uber.org/zap"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 const (
@@ -185,7 +184,7 @@ func (u *Upstream) Epoch(edge string) uint64 {
 
 // OwnerOf implements [proxy.Directory].
 func (u *Upstream) OwnerOf(path string) string {
-	if n := u.ownerWithinReach("splitter:"+path, optional.Route{Path: path}, nil); n != nil {
+	if n := u.ownerWithinReach("splitter:"+path, proxy.OriginRoute{Path: path}, nil); n != nil {
 		return edgeName(n)
 	}
 	return ""

@@ -21,7 +21,7 @@ type directoryNode struct {
 func startDirectoryNode(t *testing.T, name string, join ...*testNode) directoryNode {
 	t.Helper()
 	n := nodeConfig{name: name, join: join, options: Options{KeyFile: keyFile(t, 'a')}}.build(t)
-	u := n.Upstream(new(proxytest.Upstream)).(*Upstream)
+	u := upstreamOf(n, new(proxytest.Upstream))
 	return directoryNode{u, n.run()}
 }
 
@@ -65,7 +65,7 @@ func TestRestartedEdgeDoesNotInheritAnnouncements(t *testing.T) {
 	tuning.gossipInterval = time.Hour // b reads no records by itself
 	keys := Options{KeyFile: keyFile(t, 'a')}
 	n := nodeConfig{name: "b", join: []*testNode{a.node}, options: keys, tuning: tuning}.build(t)
-	b := directoryNode{n.Upstream(new(proxytest.Upstream)).(*Upstream), n.run()}
+	b := directoryNode{upstreamOf(n, new(proxytest.Upstream)), n.run()}
 	a.Announce("/cam", 7)
 	proxytest.WaitFor(t, "b has the announcement", func() bool {
 		b.directory.readRecords(time.Now())

@@ -6,7 +6,7 @@ import (
 )
 
 // The first bytes of the directory's messages over TCP. They differ from any recordVersion. Only edges that have
-// published on directoryTopic are sent one, so older releases get none.
+// published on directoryTopic are sent one.
 const (
 	msgSnapshotRequest = 'q' // followed by the sender's gossip address
 	msgSnapshot        = 's' // followed by a tableUpdate

@@ -54,14 +54,14 @@ type Identity struct {
 	features feature
 }
 
-// A feature is a set of abilities that older releases lack. Nodes use one only with peers that announce it.
+// A feature is a set of abilities that a node announces.
 type feature byte
 
 const (
 	featureTLS       feature = 1 << iota // serves other edges over TLS at its gossip port
-	featureRetain                        // keeps retained records; see Cluster.Retain
+	featureRetain                        // always set, since 9a18b80e checks it
 	featureMediaAddr                     // also accepts TLS at mediaAddr
-	featureConnect                       // serves the streams of proxy.DialRequest.HasConnect
+	featureConnect                       // like featureRetain
 	featureRoster                        // shares its viewers; see package roster
 )
 
@@ -92,8 +92,6 @@ type Node struct {
 	Since  time.Time // when the local node learned of State
 	Bye    bool      // it left gracefully
 	Self   bool
-
-	allUseTLS bool // all edges reach it over TLS, so it needs no unencrypted listener
 
 	contact *contact // nil for this node
 }

@@ -40,8 +40,7 @@ type Options struct {
 	Label string // default weir
 	// Share is on or off. If on, edges fetch each stream or object through the edge that owns it.
 	Share string // default on
-	// RequireTLS refuses to share with edges of older releases, which use unencrypted connections and do not
-	// authenticate their responses.
+	// RequireTLS makes KeyFile mandatory. Edges with keys always use TLS.
 	RequireTLS bool
 	// IsEmbedded says that all nodes run in this process and stop together. None then takes time to announce its leave.
 	IsEmbedded bool
@@ -68,8 +67,7 @@ func Flags(fs *flag.FlagSet) *Options {
 		"whether edges share pulls and cache fills, so that the origin serves each only once: `on|off`. With off, "+
 			"each edge contacts the origins itself")
 	fs.BoolVar(&o.RequireTLS, "cluster.require-tls", false,
-		"share pulls and fills only over TLS, and thus not with edges of older releases. Current edges always use "+
-			"TLS between them")
+		"refuse to start without -cluster.key-file. Edges that have keys always use TLS between them")
 	return o
 }
 

@@ -32,7 +32,7 @@ func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *N
 	var highest uint64
 	for i := range edges {
 		n := &edges[i]
-		if !n.HasMode(mode) || n.lacksPeerListener(mode) || skip(n) {
+		if !n.HasMode(mode) || skip(n) {
 			continue
 		}
 		sum := rendezvousHash(n.ID, key)
@@ -46,7 +46,7 @@ func selectOwner(edges []Node, mode, key string, skip func(*Node) bool) (best *N
 // rankEdges returns the edges among nodes that run mode and have not left, in rendezvous order for key.
 func rankEdges(nodes []Node, mode, key string) (ranked []*Node) {
 	for i := range nodes {
-		if n := &nodes[i]; n.Role == Edge && n.State != Left && n.HasMode(mode) && !n.lacksPeerListener(mode) {
+		if n := &nodes[i]; n.Role == Edge && n.State != Left && n.HasMode(mode) {
 			ranked = append(ranked, n)
 		}
 	}

@@ -103,11 +103,10 @@ func TestTLSSurvivesKeyRotation(t *testing.T) {
 	}
 }
 
-func TestTokenOverTLSCoversLabel(t *testing.T) {
-	a, strict := tlsNode(t, "a", Options{}, 'k'), tlsNode(t, "b", Options{RequireTLS: true}, 'k')
-	current := a.tokenFor(&Node{Identity: Identity{features: featureTLS}}, "/cam")
-	if !strict.VerifyPeerToken(current, "/cam") || strict.VerifyPeerToken(a.tokenFor(&Node{}, "/cam"), "/cam") {
-		t.Error("-cluster.require-tls must accept only the token that is sent over TLS")
+func TestTokenCoversLabel(t *testing.T) {
+	current := tlsNode(t, "a", Options{}, 'k').PeerToken("/cam")
+	if !tlsNode(t, "b", Options{}, 'k').VerifyPeerToken(current, "/cam") {
+		t.Error("a node of the same cluster refuses the token")
 	}
 	if tlsNode(t, "c", Options{Label: "other"}, 'k').VerifyPeerToken(current, "/cam") {
 		t.Error("a cluster with another label accepts the token")
@@ -120,8 +119,8 @@ func TestSharingProblems(t *testing.T) {
 	f := func(self *testNode, own []Service, peer feature, wantOwners int, wantProblem string) {
 		t.Helper()
 		proxytest.Must(t, self.SetServices(own))
-		self.members.all["old"] = &member{Identity: Identity{
-			Name: "old", ID: newID("old"), Role: Edge, Modes: self.self.Modes, Services: plain, features: peer,
+		self.members.all["far"] = &member{Identity: Identity{
+			Name: "far", ID: newID("far"), Role: Edge, Modes: self.self.Modes, Services: plain, features: peer,
 		}}
 		self.views.invalidate()
 		owners := map[string]bool{}
@@ -135,10 +134,7 @@ func TestSharingProblems(t *testing.T) {
 		}
 	}
 	f(tlsNode(t, "a", Options{}, 'k'), secure, featureTLS, 2, "none")
-	f(tlsNode(t, "a", Options{}, 'k'), plain, 0, 2, "none")
-	f(tlsNode(t, "a", Options{}, 'k'), secure, 0, 1, "need unencrypted -rtsp and -http ports: upgrade old")
-	f(tlsNode(t, "a", Options{RequireTLS: true}, 'k'), plain, 0, 1, "-cluster.require-tls prevents")
 	keyless := idleNode(t)
-	keyless.Upstream(nil)
+	upstreamOf(keyless, nil)
 	f(keyless, plain, 0, 2, "set -cluster.key-file")
 }

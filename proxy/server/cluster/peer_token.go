@@ -12,9 +12,8 @@ import (
 )
 
 // A peer token authenticates a request between edges in the Weir-Peer header. It consists of the node's name, a
-// timestamp, and an HMAC of both and the path under the primary cluster key. It is valid for one path and a short time
-// only, because it is not encrypted on the way to an edge of an older release. Over TLS, the HMAC covers the label as
-// well. Only that kind is accepted with -cluster.require-tls.
+// timestamp, and an HMAC of both, the cluster's label and the path under the primary cluster key. It is valid for one
+// path and a short time only.
 
 const (
 	// peerTokenTTL is a token's lifetime, and also the allowed clock skew.
@@ -27,15 +26,7 @@ const (
 // where edges cannot authenticate.
 func (c *Cluster) PeerToken(path string) string { return c.peerTokenAt(path, time.Now()) }
 
-// tokenFor returns the Weir-Peer header of a request to n.
-func (c *Cluster) tokenFor(n *Node, path string) string {
-	if c.usesTLS(n) {
-		path = c.withLabel(path)
-	}
-	return c.PeerToken(path)
-}
-
-// withLabel returns what a token covers over TLS. It never equals a path, which starts with a slash.
+// withLabel returns what a token covers.
 func (c *Cluster) withLabel(path string) string { return "label " + c.opt.Label + " " + path }
 
 func (c *Cluster) peerTokenAt(path string, now time.Time) string {
@@ -44,7 +35,7 @@ func (c *Cluster) peerTokenAt(path string, now time.Time) string {
 		return ""
 	}
 	text := fmt.Sprintf("%s,%d", c.self.Name, now.Unix())
-	return text + "," + hex.EncodeToString(sign(keys[0], text, path))
+	return text + "," + hex.EncodeToString(sign(keys[0], text, c.withLabel(path)))
 }
 
 func (c *Cluster) keys() [][]byte {
@@ -74,8 +65,7 @@ func (c *Cluster) verifyPeerTokenAt(token, path string, now time.Time) bool {
 		return false
 	}
 	return slices.ContainsFunc(c.keys(), func(key []byte) bool {
-		return hmac.Equal(sum, sign(key, text, c.withLabel(path))) ||
-			!c.opt.RequireTLS && hmac.Equal(sum, sign(key, text, path))
+		return hmac.Equal(sum, sign(key, text, c.withLabel(path)))
 	})
 }
 

@@ -10,14 +10,13 @@ import (
 
 // A retained record lasts until it is replaced or its writer leaves, and so costs no gossip while it does not change.
 // Each node extends the lifetime of its own copy for as long as the writer is a live member. A node that has missed the
-// record gets it with the next full state exchange. The state "alive" is retained too. To older releases, these are
-// ordinary records that expire.
+// record gets it with the next full state exchange. The state "alive" is retained too.
 const (
 	retainedPrefix = "=" // of the topic
 	retainedTTL    = stateTTL
 )
 
-var _ proxy.RetainingPeers = (*Cluster)(nil)
+var _ proxy.Peers = (*Cluster)(nil)
 
 func (r *gossipRecord) isRetained() bool {
 	if r.kind == kindState {
@@ -26,10 +25,10 @@ func (r *gossipRecord) isRetained() bool {
 	return strings.HasPrefix(r.topic, retainedPrefix)
 }
 
-// Retain implements [proxy.RetainingPeers].
+// Retain implements [proxy.Peers].
 func (c *Cluster) Retain(topic string, b []byte) { c.Tell(retainedPrefix+topic, b, retainedTTL) }
 
-// Retained implements [proxy.RetainingPeers]. The caller must not modify the messages.
+// Retained implements [proxy.Peers]. The caller must not modify the messages.
 func (c *Cluster) Retained(topic string) iter.Seq2[string, []byte] {
 	return func(yield func(string, []byte) bool) {
 		nodes := c.currentView().nodes
@@ -69,14 +68,4 @@ func (c *Cluster) extendRetained(now time.Time) {
 			extend(&m.Identity)
 		}
 	}
-}
-
-// allRetain reports whether all live members keep retained records. c.mu must be held.
-func (c *Cluster) allRetain() bool {
-	for _, m := range c.members.all {
-		if !m.left && !m.has(featureRetain) {
-			return false
-		}
-	}
-	return true
 }

@@ -8,7 +8,7 @@ import (
 
 func TestRetainedRecordLastsAsLongAsItsWriter(t *testing.T) {
 	n := idleNode(t)
-	writer := &member{Identity: Identity{Name: "w", ID: newID("w"), Epoch: 5, features: featureRetain}}
+	writer := &member{Identity: Identity{Name: "w", ID: newID("w"), Epoch: 5}}
 	n.members.all["w"] = writer
 	record := gossipRecord{
 		kind: kindMessage, id: writer.ID, epoch: 5, seq: 1, ttl: retainedTTL, topic: "=t", body: []byte("x"),
@@ -38,10 +38,4 @@ func TestRetainedRecordLastsAsLongAsItsWriter(t *testing.T) {
 	f("after a state exchange", 0, "x")
 	writer.Epoch++
 	f("after its restart", 0, "")
-
-	writer.features = 0
-	f("beside an older release", time.Minute, "")
-	if n.broadcaster.seq < 4 {
-		t.Error("the state was not repeated for an older release")
-	}
 }

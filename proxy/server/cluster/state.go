@@ -46,8 +46,7 @@ func (c *Cluster) publishState(now time.Time) {
 // isStateDue reports whether this node's state must be published. c.mu must be held.
 func (c *Cluster) isStateDue(now time.Time) bool {
 	b := &c.broadcaster
-	return b.statePublished.IsZero() ||
-		now.Sub(b.statePublished) >= stateInterval && (b.state != stateAlive || !c.allRetain())
+	return b.statePublished.IsZero() || (b.state != stateAlive && now.Sub(b.statePublished) >= stateInterval)
 }
 
 // stateOf returns the lifecycle state that m's process last announced, or stateAlive if it has announced none. c.mu

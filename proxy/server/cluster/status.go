@@ -3,7 +3,10 @@ package cluster
 import (
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"time"
+
+	"go.uber.org/zap"
 
 	"weir/proxy"
 )
@@ -15,17 +18,37 @@ func (c *Cluster) reject(reason rejectReason) {
 	}
 }
 
+const errNoKeys proxy.DegradedError = "edges cannot share pulls and fills without a key: set -cluster.key-file"
+
+// cannotShare reports whether this edge is meant to share with others that it has met, but lacks the keys.
+func (c *Cluster) cannotShare() bool {
+	edges := c.currentView().edges
+	return c.lacksKeys && len(edges) > 1 && slices.ContainsFunc(edges, func(n Node) bool { return n.Self })
+}
+
+// warnOfMissingKeys returns a function that logs when cannotShare has become true.
+func (c *Cluster) warnOfMissingKeys() func() {
+	var was bool
+	return func() {
+		is := c.cannotShare()
+		if is && !was {
+			c.log.Warn("sharing is limited", zap.String("reason", string(errNoKeys)))
+		}
+		was = is
+	}
+}
+
 // Ready implements [proxy.Part]. A node is not ready until a seed responds or the join timeout passes.
 func (c *Cluster) Ready() error {
 	c.mu.Lock()
 	conflict := c.conflict.addr
 	c.mu.Unlock()
-	switch problem := c.sharingProblem(); {
+	switch {
 	case conflict.IsValid():
 		return proxy.DegradedError(fmt.Sprintf("the node at %v has this node's name, so neither asks the other: give "+
 			"one of them another -cluster.name", conflict))
-	case problem != "":
-		return proxy.DegradedError(problem)
+	case c.cannotShare():
+		return errNoKeys
 	case len(c.opt.Join) == 0 || c.members.alive.Load() > 1:
 		return nil
 	case hasJustLeft(c.Nodes(), time.Now()):
@@ -44,7 +67,7 @@ type status struct {
 	Address    string                  `json:"address"`
 	State      State                   `json:"state"`
 	Keys       []string                `json:"keys,omitempty"` // fingerprints
-	Nodes      []nodeStatus            `json:"nodes"`
+	Nodes      []NodeStatus            `json:"nodes"`
 	Unresolved []string                `json:"joins_not_found,omitempty"`
 	Records    int                     `json:"records"`
 	Bytes      proxy.Bytes             `json:"records_bytes"`
@@ -56,7 +79,8 @@ type status struct {
 	Sharing    *peerFetchStatus        `json:"sharing,omitempty"`
 }
 
-type nodeStatus struct {
+// A NodeStatus describes a node in the admin API.
+type NodeStatus struct {
 	Name     string    `json:"name"`
 	Role     Role      `json:"role"`
 	State    State     `json:"state"`
@@ -84,15 +108,12 @@ func (c *Cluster) Status() any {
 	for reason, n := range c.rejections {
 		s.Rejected[reason] = n.Load()
 	}
-	nodes := c.currentView().nodes
+	s.Nodes = c.NodeStatuses()
 	now := time.Now()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	s.State, s.Unresolved = c.broadcaster.state.state(), append([]string{}, c.seeds.unresolved...)
 	s.Records, s.Bytes = c.table.countLive(now), proxy.Bytes(c.table.bytes)
-	for _, n := range nodes {
-		s.Nodes = append(s.Nodes, c.nodeStatus(&n, now))
-	}
 	for _, k := range c.keyring.keys {
 		id := keyID(k)
 		s.Keys = append(s.Keys, hex.EncodeToString(id[:]))
@@ -100,8 +121,20 @@ func (c *Cluster) Status() any {
 	return s
 }
 
-func (c *Cluster) nodeStatus(n *Node, now time.Time) nodeStatus {
-	s := nodeStatus{
+// NodeStatuses describes the nodes that this one knows, including itself.
+func (c *Cluster) NodeStatuses() (all []NodeStatus) {
+	nodes := c.currentView().nodes
+	now := time.Now()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for _, n := range nodes {
+		all = append(all, c.nodeStatus(&n, now))
+	}
+	return all
+}
+
+func (c *Cluster) nodeStatus(n *Node, now time.Time) NodeStatus {
+	s := NodeStatus{
 		Name: n.Name, Role: n.Role, State: n.State, Since: n.Since, Started: time.UnixMilli(int64(n.Epoch)),
 		Address: n.Gossip.String(), Lost: n.isLost(now),
 		Modes: n.Modes, Paths: n.Paths, Weight: n.Weight, Capacity: n.Capacity, TLS: n.has(featureTLS),

@@ -15,7 +15,6 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 	"weir/proxy/sys/moment"
 )
 
@@ -37,8 +36,8 @@ const (
 type Upstream struct {
 	c          *Cluster
 	next       proxy.Upstream
-	origins    proxy.Origins       // those behind next
-	reach      optional.ReachJudge // may be nil
+	origins    proxy.Origins          // those behind next
+	isLocal    func(path string) bool // next serves the path from a folder of this edge
 	directory  *directory
 	http       *http.Transport
 	pulls      atomic.Uint64 // RTSP links opened to peers
@@ -62,35 +61,32 @@ type Upstream struct {
 }
 
 var _ interface {
-	proxy.UpstreamWrapper
+	proxy.Upstream
 	proxy.PeerRequester
 } = (*Upstream)(nil)
 
-// Upstream wraps next, the direct route to the origins, so that pulls and fills go through the owning edge. It returns
-// next itself if sharing is off, or if there are no keys with which edges could authenticate. Call it once, before Run.
-func (c *Cluster) Upstream(next proxy.Upstream) proxy.Upstream {
+// Upstream wraps next, the direct route to the origins, so that pulls and fills go through the owning edge. Only the
+// paths for which isLocal is true never do. It returns nil if sharing is off, or if there are no keys with which edges
+// could authenticate. Call it once, before Run.
+func (c *Cluster) Upstream(next proxy.Upstream, origins proxy.Origins, isLocal func(path string) bool) *Upstream {
 	if c.opt.Share == "off" || len(c.keys()) == 0 {
 		c.log.Info("edges do not share pulls and fills", zap.String("share", c.opt.Share),
 			zap.Int("keys", len(c.keys())))
 		c.lacksKeys = c.opt.Share != "off"
-		return next
+		return nil
 	}
 	u := &Upstream{
-		c: c, next: next, headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
+		c: c, next: next, origins: origins, isLocal: isLocal,
+		headerTimeout: peerHeaderTimeout, probeTimeout: peerProbeTimeout,
 		previousTimeout: previousOwnerTimeout, after: time.After,
 		excluded: map[ID]time.Time{}, links: map[*peerRTSPConn]bool{}, dials: map[*peerHangDetector]bool{},
 	}
 	u.http = c.newTransport(alpnHTTP)
-	u.origins = proxy.OriginsOf(next)
-	u.reach, _ = u.origins.(optional.ReachJudge)
 	u.directory = newDirectory(c)
 	c.OnChange(u.migrateLinks)
 	c.upstream = u
 	return u
 }
-
-// Unwrap implements [proxy.UpstreamWrapper]. It returns the direct route to the origins.
-func (u *Upstream) Unwrap() proxy.Upstream { return u.next }
 
 // DialRTSP implements proxy.Upstream.
 func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
@@ -100,8 +96,8 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	if w.Direct || w.Origin != "" {
 		return u.next.DialRTSP(ctx, w)
 	}
-	n := u.ownerWithinReach("splitter:"+w.Path, optional.Route{Path: w.Path, IsHTTP: w.HTTP}, w.Avoid)
-	if n == nil || !n.canServe(w) {
+	n := u.ownerWithinReach("splitter:"+w.Path, proxy.OriginRoute{Path: w.Path, IsHTTP: w.HTTP}, w.Avoid)
+	if n == nil {
 		return u.next.DialRTSP(ctx, w)
 	}
 	link, err := u.dialLink(ctx, n, w.Path)
@@ -118,17 +114,11 @@ func (u *Upstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 	return u.next.DialRTSP(ctx, w)
 }
 
-// canServe reports whether the node's release understands a request.
-func (n *Node) canServe(w proxy.DialRequest) bool { return !w.HasConnect || n.has(featureConnect) }
-
 // dialEdge connects to the edge that w names. Its link has no Leave, because only the caller knows where else to go.
 func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
 	n := u.peerNamed(w.Edge)
 	if n == nil {
 		return nil, &proxy.Refusal{Reason: proxy.OriginDown, Err: errNoEdge}
-	}
-	if !n.canServe(w) {
-		return nil, &proxy.Refusal{Reason: proxy.PeerChain}
 	}
 	link, err := u.dialLink(ctx, n, w.Path)
 	if err != nil {
@@ -143,15 +133,15 @@ func (u *Upstream) dialEdge(ctx context.Context, w proxy.DialRequest) (*proxy.Li
 
 // dialLink opens an RTSP connection to a peer.
 func (u *Upstream) dialLink(ctx context.Context, n *Node, path string) (*proxy.Link, error) {
-	conn, addr, err := u.dialRTSP(ctx, n)
+	conn, err := u.dialRTSP(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	u.pulls.Add(1)
 	l := u.trackLink(n, conn)
 	return &proxy.Link{
-		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: addr, Path: path}, Origin: edgeName(n), Epoch: n.Epoch,
-		Mark: u.c.tokenFor(n, path), Leave: l.leave, Fail: func(err error) { u.confirmFailure(n, err) },
+		Conn: l, URL: &url.URL{Scheme: "rtsp", Host: n.Gossip.String(), Path: path}, Origin: edgeName(n),
+		Epoch: n.Epoch, Mark: u.c.PeerToken(path), Leave: l.leave, Fail: func(err error) { u.confirmFailure(n, err) },
 	}, nil
 }
 
@@ -183,7 +173,7 @@ func (u *Upstream) owner(mode, key string, avoid []string) *Node {
 
 // ownerWithinReach is owner, but replaces an edge that is cut off from the origins of route with the first of its
 // stand-ins in rendezvous order.
-func (u *Upstream) ownerWithinReach(key string, route optional.Route, avoid []string) *Node {
+func (u *Upstream) ownerWithinReach(key string, route proxy.OriginRoute, avoid []string) *Node {
 	mode, _, _ := strings.Cut(key, ":")
 	n := u.owner(mode, key, avoid)
 	standIns := u.standInsOf(n, route)
@@ -203,15 +193,12 @@ func (u *Upstream) ownerWithinReach(key string, route optional.Route, avoid []st
 }
 
 // standInsOf returns the stand-ins of a peer, or of this edge if n is nil. It ignores route.Edge.
-func (u *Upstream) standInsOf(n *Node, route optional.Route) []string {
-	if u.reach == nil {
-		return nil
-	}
+func (u *Upstream) standInsOf(n *Node, route proxy.OriginRoute) []string {
 	route.Edge = u.Self()
 	if n != nil {
 		route.Edge = edgeName(n)
 	}
-	return u.reach.StandIns(route)
+	return u.origins.StandIns(route)
 }
 
 // CanOwn reports whether this edge is among those that own keys. It then sends fills only to edges that precede it in

@@ -1,18 +1,18 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net/http"
 	"path"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
-	"weir/proxy/policy/search"
 	"weir/proxy/protocol/forward"
 )
 
@@ -25,18 +25,35 @@ const (
 	liveStartTimeout = 30 * time.Second
 )
 
-// RoundTrip implements [http.RoundTripper]. It sends a GET that has a sharing key ([proxy.WithSharedKey]) to the peer
-// that owns the key, or to the next one if that is excluded. It falls back to the origin if the peer is alive, but
-// fails the request or responds with an error that may not have come from the origin.
-func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
-	key := proxy.SharedKey(req.Context())
+// A fetchRequest is an HTTP request with its options.
+type fetchRequest struct {
+	*http.Request
+	opts proxy.FetchOptions
+}
+
+func (r fetchRequest) sendTo(to proxy.Fetcher) (*http.Response, error) {
+	return to.Fetch(r.Request, r.opts)
+}
+
+// Fetch implements [proxy.Upstream]. It sends a GET that has a SharedKey to the peer that owns the key, or to the next
+// one if that is excluded. It falls back to the origin if the peer is alive, but fails the request or responds with an
+// error that may not have come from the origin. A GET with a RelayKey goes to a peer only while this edge is cut off.
+func (u *Upstream) Fetch(httpReq *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
+	req := fetchRequest{httpReq, opts}
+	key := keyOf(req)
 	if key == "" || req.Method != http.MethodGet || req.Body != nil && req.Body != http.NoBody {
-		return u.next.RoundTrip(req)
+		return req.sendTo(u.next)
 	}
-	if local, ok := u.next.(search.LocalFiles); ok && local.IsLocal(req.URL.Path) {
-		return u.next.RoundTrip(req)
+	if u.isLocal(req.URL.Path) {
+		return req.sendTo(u.next)
+	}
+	if isRelayed(req) && !u.isCutOff(nil, req) {
+		return u.fillDirectly(req)
 	}
 	n := u.ownerWithinReach(key, routeOf(req), nil)
+	if n == nil && isRelayed(req) {
+		return req.sendTo(u.next)
+	}
 	if n == nil {
 		mode, _, _ := strings.Cut(key, ":")
 		return u.fillAsOwner(req, mode, key)
@@ -53,8 +70,8 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	case req.Context().Err() != nil && err != nil:
 		return nil, proxy.Refused(req.Context().Err())
 	case err != nil:
-	case !isFromOrigin(res) || !usedRawPath(req, res):
-		res.Body.Close() //nolint:errcheck // the response is discarded
+	case !isFromOrigin(res) || !confirmsRelay(req, res):
+		res.Body.Close() // the response is discarded
 	default:
 		u.fills.Add(1)
 		return res, nil
@@ -62,46 +79,94 @@ func (u *Upstream) RoundTrip(req *http.Request) (*http.Response, error) {
 	return u.fallBack(n, req)
 }
 
-func routeOf(req *http.Request) optional.Route {
-	return optional.Route{Path: req.URL.Path, IsHTTP: true}
+// keyOf returns the key whose owner may get req, or "".
+func keyOf(req fetchRequest) string { return cmp.Or(req.opts.SharedKey, req.opts.RelayKey) }
+
+func isRelayed(req fetchRequest) bool { return req.opts.RelayKey != "" }
+
+func routeOf(req fetchRequest) proxy.OriginRoute {
+	return proxy.OriginRoute{Path: req.URL.Path, IsHTTP: true}
 }
 
 // isCutOff reports whether req is a fill whose origins a peer cannot reach, or this edge if n is nil.
-func (u *Upstream) isCutOff(n *Node, req *http.Request) bool {
-	return proxy.SharedKey(req.Context()) != "" && len(u.standInsOf(n, routeOf(req))) > 0
+func (u *Upstream) isCutOff(n *Node, req fetchRequest) bool {
+	return keyOf(req) != "" && len(u.standInsOf(n, routeOf(req))) > 0
 }
 
 // fallBack counts a request that a peer has failed, and repeats it at the peer's replacement or the origin.
-func (u *Upstream) fallBack(n *Node, req *http.Request) (*http.Response, error) {
+func (u *Upstream) fallBack(n *Node, req fetchRequest) (*http.Response, error) {
 	u.fallbacks.Add(1)
 	if u.isExcluded(n.ID, time.Now()) {
-		return u.RoundTrip(req)
+		return req.sendTo(u)
 	}
 	if u.isCutOff(n, req) {
-		owner := u.ownerWithinReach(proxy.SharedKey(req.Context()), routeOf(req), nil)
+		owner := u.ownerWithinReach(keyOf(req), routeOf(req), nil)
 		if owner == nil || owner.ID != n.ID {
-			return u.RoundTrip(req)
+			return req.sendTo(u)
 		}
 	}
 	return u.fillDirectly(req)
 }
 
-// fillDirectly sends a fill to the origin. If this edge is found to be cut off meanwhile, the fill starts over.
-func (u *Upstream) fillDirectly(req *http.Request) (*http.Response, error) {
-	if u.reach == nil || proxy.SharedKey(req.Context()) == "" || u.isCutOff(nil, req) {
-		return u.next.RoundTrip(req)
+// fillDirectly sends a fill to the origin. If this edge is found to be cut off meanwhile, a stand-in gets the fill too.
+// The first request stays open, because the origin may have received it, and be at work.
+func (u *Upstream) fillDirectly(req fetchRequest) (*http.Response, error) {
+	if keyOf(req) == "" || u.isCutOff(nil, req) {
+		return req.sendTo(u.next)
 	}
 	route := routeOf(req)
 	route.Edge = u.Self()
-	ctx, stop := u.reach.UntilCutOff(req.Context(), route)
-	res, err := u.next.RoundTrip(req.WithContext(ctx))
-	if isCutOff := stop(); !isCutOff {
-		return res, err
+	var first atomic.Pointer[racingFill]
+	direct, standIn := newRacingFill(req, &first), newRacingFill(req, &first)
+	watched, stopWatching := u.origins.UntilCutOff(req.Context(), route)
+	standInDone := make(chan struct{})
+	stopStandIn := context.AfterFunc(watched, func() {
+		defer close(standInDone)
+		defer proxy.Recover(u.c.log, proxy.ScopeFill, func(err error) { standIn.err = err })
+		standIn.run(u, direct)
+	})
+	direct.run(u.next, standIn)
+	stopWatching()
+	if stopStandIn() {
+		standIn.cancel()
+		return direct.res, direct.err
 	}
-	if err == nil {
-		res.Body.Close() // its context is canceled
+	<-standInDone
+	winner, loser := direct, standIn
+	if first.Load() == standIn || direct.res == nil {
+		winner, loser = standIn, direct
 	}
-	return u.RoundTrip(req)
+	if loser.res != nil {
+		loser.res.Body.Close() // the response is discarded
+	}
+	return winner.res, winner.err
+}
+
+// A racingFill is one of two requests for a fill. Its context lasts as long as that of the fill, unless it loses.
+type racingFill struct {
+	req    fetchRequest
+	cancel context.CancelFunc
+	first  *atomic.Pointer[racingFill] // the one of the two that has won
+	res    *http.Response
+	err    error
+}
+
+func newRacingFill(req fetchRequest, first *atomic.Pointer[racingFill]) *racingFill {
+	ctx, cancel := context.WithCancel(req.Context())
+	return &racingFill{req: fetchRequest{req.WithContext(ctx), req.opts}, cancel: cancel, first: first}
+}
+
+// run sends the request, and cancels the other one unless this one fails.
+func (f *racingFill) run(to proxy.Fetcher, other *racingFill) {
+	if err := f.req.Context().Err(); err != nil {
+		f.err = proxy.Refused(err)
+		return
+	}
+	f.res, f.err = f.req.sendTo(to)
+	isAnswered := f.err == nil && f.res.StatusCode < http.StatusInternalServerError
+	if isAnswered && f.first.CompareAndSwap(nil, f) {
+		other.cancel()
+	}
 }
 
 // AskEdge implements proxy.PeerRequester.
@@ -110,7 +175,7 @@ func (u *Upstream) AskEdge(edge string, req *http.Request) (*http.Response, erro
 	if n == nil {
 		return nil, errNoEdge
 	}
-	return u.roundTripPeer(n, req, liveStartTimeout)
+	return u.roundTripPeer(n, fetchRequest{Request: req}, liveStartTimeout)
 }
 
 var errNoEdge = errors.New("the edge has left the cluster")
@@ -132,42 +197,31 @@ func isFromOrigin(res *http.Response) bool {
 	return res.StatusCode < http.StatusInternalServerError
 }
 
-// usedRawPath reports whether the other edge kept the client's percent-encoding of the path in its request to the
-// origin. Edges that run Weir's first release re-encode the path, and may thus fetch a different file.
-func usedRawPath(req *http.Request, res *http.Response) bool {
-	requested := res.Header.Get(proxy.PathHeader)
-	delete(res.Header, proxy.PathHeader)
-	return requested == req.URL.RawPath
-}
-
-// confirmsScheme reports whether a peer's response is for the scheme of req. An older edge ignores the scheme.
-func confirmsScheme(req *http.Request, res *http.Response) bool {
-	confirmed := res.Header.Get(optional.SchemeHeader)
-	delete(res.Header, optional.SchemeHeader)
-	return proxy.SharedKey(req.Context()) == "" || confirmed == req.Header.Get("X-Forwarded-Proto")
+// confirmsRelay reports whether a peer has relayed req, if it had to. An older edge answers from its cache.
+func confirmsRelay(req fetchRequest, res *http.Response) bool {
+	isConfirmed := res.Header[proxy.RelayHeader] != nil
+	delete(res.Header, proxy.RelayHeader)
+	return isConfirmed || !isRelayed(req)
 }
 
 // roundTripPeer sends req to a peer, and waits at most timeout for the response header.
-func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Duration) (*http.Response, error) {
-	ctx, target, err := u.c.httpTarget(req.Context(), n)
-	if err != nil {
-		return nil, err
-	}
+func (u *Upstream) roundTripPeer(n *Node, req fetchRequest, timeout time.Duration) (*http.Response, error) {
 	written := proxy.OriginalPath(req.URL)
 	requested, err := proxy.CleanHTTPPath(written)
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
+	ctx, cancel := context.WithCancelCause(req.Context())
 	out := req.Clone(ctx)
-	target.RawQuery, target.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
-	out.URL = target
+	out.URL = baseURL(n)
+	out.URL.RawQuery, out.URL.ForceQuery = req.URL.RawQuery, req.URL.ForceQuery
+	out.Host = cmp.Or(out.Host, n.Gossip.String())
 	proxy.SetPath(out.URL, written)
-	out.Header["Weir-Peer"] = []string{u.c.tokenFor(n, path.Clean(requested))}
-	placements, isPlaced := u.origins.(optional.Placer)
-	if isPlaced {
-		out.Header.Set(optional.PlacementHeader, placements.PlacementOf(req))
+	out.Header["Weir-Peer"] = []string{u.c.PeerToken(path.Clean(requested))}
+	if isRelayed(req) {
+		out.Header.Set(proxy.RelayHeader, "1")
 	}
+	out.Header.Set(proxy.PlacementHeader, u.origins.PlacementOf(req.Request))
 	trace := outcome.TraceOf(ctx)
 	trace.SetHeaders(out.Header)
 	trace.BeginAttempt(n.Name, true)
@@ -181,10 +235,6 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		res.Body.Close() //nolint:errcheck // it arrived too late
 		err = errPeerTimeout
 	}
-	if err == nil && forward.IsBlank(res) && res.Header["Cache-Status"] == nil { // otherwise it is the origin's
-		res.Body.Close() //nolint:errcheck // it is empty
-		err = errPeerCanceled
-	}
 	if err != nil {
 		if cause := context.Cause(ctx); cause != nil {
 			err = cause
@@ -194,29 +244,20 @@ func (u *Upstream) roundTripPeer(n *Node, req *http.Request, timeout time.Durati
 		cancel(nil)
 		return nil, &peerError{n.Name, err}
 	}
-	if !confirmsScheme(req, res) {
-		res.Body.Close() // the response is discarded
-		cancel(nil)
-		return nil, &peerError{n.Name, errSchemeIgnored}
-	}
-	res.Request = req
+	delete(res.Header, proxy.PathHeader)
+	delete(res.Header, proxy.SchemeHeader)
+	res.Request = req.Request
 	trace.SetSupplier(n.Name, true)
-	search.AttemptsOf(ctx).Charge(res.Header)
-	if isPlaced {
-		placements.AdoptPlacement(req, res.Header.Get(optional.PlacementHeader))
-		res.Header.Del(optional.PlacementHeader)
-	}
+	req.opts.Attempts.Charge(res.Header)
+	u.origins.AdoptPlacement(req.Request, res.Header.Get(proxy.PlacementHeader))
+	res.Header.Del(proxy.PlacementHeader)
 	res.Body = &peerResponseBody{
 		ReadCloser: res.Body, u: u, n: n, req: req, res: res, detector: detector, ctx: ctx, cancel: cancel,
 	}
 	return res, nil
 }
 
-var (
-	errSchemeIgnored = errors.New("the edge has not confirmed the viewer's scheme")
-	errPeerTimeout   = errors.New("timeout awaiting the response header")
-	errPeerCanceled  = errors.New("empty response to a request that the edge has canceled")
-)
+var errPeerTimeout = errors.New("timeout awaiting the response header")
 
 // A peerResponseBody is the body of a response from another edge. If that edge fails, the rest of the body is fetched
 // from the next edge or the origin.
@@ -224,7 +265,7 @@ type peerResponseBody struct {
 	io.ReadCloser
 	u        *Upstream
 	n        *Node
-	req      *http.Request
+	req      fetchRequest
 	res      *http.Response
 	detector *peerHangDetector
 	ctx      context.Context // of the request to the peer
@@ -269,8 +310,9 @@ func (b *peerResponseBody) resume() bool {
 		return false
 	}
 	next := span.First + b.offset
-	req := b.req.WithContext(search.WithAttempts(b.req.Context(), nil)) // a body is resumed only once
-	res, err := b.u.fallBack(b.n, forward.ResumeRequest(req, next, span.Last, etag))
+	req := fetchRequest{forward.ResumeRequest(b.req.Request, next, span.Last, etag), b.req.opts}
+	req.opts.Attempts = nil // a body is resumed only once
+	res, err := b.u.fallBack(b.n, req)
 	if err != nil {
 		return false
 	}

@@ -34,7 +34,7 @@ func previousOwners(nodes []Node, mode, key string, isWarmingUp bool) (all []*No
 		if isOlder && n.State == Alive {
 			oldest = n.Epoch
 		}
-		if (isOlder || !isBelowSelf) && n.has(featureTLS) { // older releases serve only what they own
+		if isOlder || !isBelowSelf {
 			all = append(all, n)
 		}
 	}
@@ -42,8 +42,8 @@ func previousOwners(nodes []Node, mode, key string, isWarmingUp bool) (all []*No
 }
 
 // fillAsOwner fetches an object that this edge owns from a previous owner's cache, or else from the origin.
-func (u *Upstream) fillAsOwner(req *http.Request, mode, key string) (*http.Response, error) {
-	if !acceptsCachedCopy(req) {
+func (u *Upstream) fillAsOwner(req fetchRequest, mode, key string) (*http.Response, error) {
+	if !acceptsCachedCopy(req.Request) {
 		return u.fillDirectly(req)
 	}
 	now := time.Now()
@@ -70,19 +70,19 @@ func acceptsCachedCopy(req *http.Request) bool {
 }
 
 // fetchCached returns a peer's fresh cached response to req, or nil.
-func (u *Upstream) fetchCached(n *Node, req *http.Request, timeout time.Duration) *http.Response {
-	cached := req.Clone(req.Context())
+func (u *Upstream) fetchCached(n *Node, req fetchRequest, timeout time.Duration) *http.Response {
+	cached := fetchRequest{req.Clone(req.Context()), req.opts}
 	cached.Header.Set("Cache-Control", "only-if-cached, min-fresh=1")
 	res, err := u.roundTripPeer(n, cached, timeout)
 	if err != nil {
 		return nil
 	}
 	isOtherVersion := res.StatusCode == http.StatusOK && req.Header["If-Range"] != nil
-	if res.StatusCode/100 != 2 || isOtherVersion || !usedRawPath(req, res) {
+	if res.StatusCode/100 != 2 || isOtherVersion {
 		io.CopyN(io.Discard, res.Body, 1<<10) //nolint:errcheck // lets the connection be reused after a miss
 		res.Body.Close()                      //nolint:errcheck // the response is discarded
 		return nil
 	}
-	res.Request, res.Body.(*peerResponseBody).req = req, req // the origin must not see only-if-cached
+	res.Request, res.Body.(*peerResponseBody).req = req.Request, req // the origin must not see only-if-cached
 	return res
 }

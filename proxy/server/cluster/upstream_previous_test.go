@@ -14,7 +14,7 @@ func TestPreviousOwnersFollowHistory(t *testing.T) {
 	for i := range 12 {
 		name := fmt.Sprint("edge", i)
 		nodes = append(nodes, Node{
-			Identity: Identity{Name: name, ID: newID(name), Epoch: uint64(i), Role: Edge, features: featureTLS},
+			Identity: Identity{Name: name, ID: newID(name), Epoch: uint64(i), Role: Edge},
 			State:    Alive,
 		})
 		view := slices.Clone(nodes)

@@ -1,18 +1,13 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
 	"errors"
-	"fmt"
-	"io"
 	"maps"
-	"net"
 	"net/http"
 	"net/http/httptrace"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -102,7 +97,7 @@ func (p *peerHangDetector) onSilence() {
 
 // confirmFailure probes a peer after a request has failed with err, and reports whether the peer is excluded.
 func (u *Upstream) confirmFailure(n *Node, err error) bool {
-	if err == nil || errors.Is(err, context.Canceled) || errors.Is(err, errNoListener) {
+	if err == nil || errors.Is(err, context.Canceled) {
 		return false
 	}
 	if u.isExcluded(n.ID, time.Now()) {
@@ -180,33 +175,14 @@ func (u *Upstream) awaitProbe(n *Node) (code int) {
 }
 
 // sendProbe sends OPTIONS to a peer. It signals connected once it has a TLS connection.
+// It reuses connections, because a peer is probed during every blocking playlist reload.
 func (u *Upstream) sendProbe(ctx context.Context, n *Node, connected chan struct{}) (code int, err error) {
-	if u.c.usesTLS(n) {
-		return u.sendTLSProbe(ctx, n, connected)
-	}
-	protocol := "HTTP/1.1"
-	addr, ok := n.Addr("http")
-	if !ok {
-		protocol = "RTSP/1.0"
-		addr, _ = n.Addr("rtsp")
-	}
-	c, err := u.http.DialContext(ctx, "tcp", addr)
-	if err != nil {
-		return probeFailed, err
-	}
-	defer c.Close()
-	defer context.AfterFunc(ctx, func() { c.Close() })()
-	return requestOptions(c, addr, protocol), nil
-}
-
-// sendTLSProbe reuses connections, because a peer is probed during every blocking playlist reload.
-func (u *Upstream) sendTLSProbe(ctx context.Context, n *Node, connected chan struct{}) (code int, err error) {
 	var sent time.Time
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) {
 		sent = time.Now()
 		proxy.Notify(connected)
 	}})
-	ctx, target, _ := u.c.httpTarget(ctx, n) // fails only without TLS
+	target := baseURL(n)
 	target.Opaque = "*"
 	req := &http.Request{Method: http.MethodOptions, URL: target, Header: http.Header{}}
 	res, err := u.http.RoundTrip(req.WithContext(ctx))
@@ -216,18 +192,6 @@ func (u *Upstream) sendTLSProbe(ctx context.Context, n *Node, connected chan str
 	n.contact.observeRoundTrip(sent)
 	res.Body.Close() //nolint:errcheck // only the status matters
 	return res.StatusCode, nil
-}
-
-// requestOptions sends OPTIONS on c and returns the status code, or 0.
-func requestOptions(c net.Conn, host, protocol string) (code int) {
-	if _, err := fmt.Fprintf(c, "OPTIONS * %s\r\nHost: %s\r\nCSeq: 1\r\nConnection: close\r\n\r\n", protocol,
-		host); err != nil {
-		return 0
-	}
-	line, _ := bufio.NewReader(io.LimitReader(c, 1<<10)).ReadString('\n')
-	_, rest, _ := strings.Cut(line, " ")
-	_, _ = fmt.Sscan(rest, &code) // code stays 0 on failure
-	return code
 }
 
 // probeLoop probes the excluded peers every second until ctx is done. A restarted peer is thus used again at once, and

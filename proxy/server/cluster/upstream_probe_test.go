@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"io"
@@ -22,7 +21,6 @@ func pipeRig(t *testing.T, serve http.HandlerFunc) *peerFixture {
 	t.Helper()
 	pipes := proxytest.NewPipeListener()
 	r := newPeerFixtureOn(t, pipes, serve)
-	r.http.DialContext = pipes.DialContext
 	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 	return r
 }
@@ -156,10 +154,11 @@ func TestExclusionEndsPendingDial(t *testing.T) {
 	proxytest.Must(t, err)
 	defer l.Close()
 	far := r.c.currentView().edges[1]
-	far.features, far.Gossip = featureTLS, l.Addr().(*net.TCPAddr).AddrPort()
+	far.Gossip = l.Addr().(*net.TCPAddr).AddrPort()
+	r.c.dial = r.c.dialTLS
 	result := make(chan error, 1)
 	go func() {
-		_, _, err := r.dialRTSP(t.Context(), &far)
+		_, err := r.dialRTSP(t.Context(), &far)
 		result <- err
 	}()
 	conn, err := l.Accept()
@@ -168,36 +167,6 @@ func TestExclusionEndsPendingDial(t *testing.T) {
 	r.exclude(&far, errHung)
 	if err := <-result; !errors.Is(err, errHung) {
 		t.Errorf("the dial ended with %v", err)
-	}
-}
-
-// A peer without an HTTP listener is probed over RTSP.
-func TestProbeOverRTSP(t *testing.T) {
-	t.Parallel()
-	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer l.Close()
-	requested := make(chan string, 1)
-	go func() {
-		c, err := l.Accept()
-		if err != nil {
-			return
-		}
-		defer c.Close()
-		line, _ := bufio.NewReader(c).ReadString('\n')
-		requested <- line
-		io.WriteString(c, "RTSP/1.0 503 Going Away\r\nCSeq: 1\r\n\r\n") //nolint:errcheck
-	}()
-	far := r.c.currentView().edges[1]
-	far.Services = []Service{{"rtsp", "127.0.0.1", uint16(l.Addr().(*net.TCPAddr).Port)}}
-	if code := r.probe(&far); code != 503 {
-		t.Errorf("probe returned %d", code)
-	}
-	if line := <-requested; line != "OPTIONS * RTSP/1.0\r\n" {
-		t.Errorf("probe sent %q", line)
 	}
 }
 
@@ -224,7 +193,7 @@ func TestOnlyAFailedProbeExcludes(t *testing.T) {
 		r.after = func(d time.Duration) <-chan time.Time { return time.After(2 * d) }
 	})
 	f("out of descriptors", false, func(r *peerFixture, _ *contact) {
-		r.http.DialContext = func(context.Context, string, string) (net.Conn, error) { return nil, syscall.EMFILE }
+		r.c.dial = func(context.Context, *Node, string) (net.Conn, error) { return nil, syscall.EMFILE }
 	})
 }
 
@@ -244,15 +213,15 @@ func TestViewerDeadlineDoesNotExclude(t *testing.T) {
 func TestFillOfDeadOwnerGoesToNextEdge(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := pipeRig(t, func(w http.ResponseWriter, _ *http.Request) { w.Write([]byte("far")) }) //nolint:errcheck
-		v, dial := r.c.currentView(), r.http.DialContext
+		v, dial := r.c.currentView(), r.c.dial
 		dead := Identity{Name: "dead", ID: newID("dead"), Role: Edge, Modes: []string{"cache"}}
-		dead.Services = []Service{{"http", "127.0.0.2", 1}}
 		v.edges = append(v.edges, Node{Identity: dead, State: Alive})
-		r.http.DialContext = func(ctx context.Context, network, addr string) (net.Conn, error) {
-			if addr == "127.0.0.2:1" {
+		v.nodes = v.edges
+		r.c.dial = func(ctx context.Context, n *Node, protocol string) (net.Conn, error) {
+			if n.Name == "dead" {
 				return nil, syscall.ECONNREFUSED
 			}
-			return dial(ctx, network, addr)
+			return dial(ctx, n, protocol)
 		}
 		for _, name := range "abcdefgh" {
 			if got, _ := r.timedGet("/" + string(name)); got != "far" {

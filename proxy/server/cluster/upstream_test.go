@@ -22,7 +22,6 @@ import (
 	"go.uber.org/zap/zaptest/observer"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 )
 
@@ -45,8 +44,7 @@ func newPeerFixture(t *testing.T, serve http.HandlerFunc) *peerFixture {
 		t.Fatal(err)
 	}
 	r := newPeerFixtureOn(t, l, serve)
-	r.headerTimeout, r.probeTimeout, r.http.DialContext = proxytest.Timeout, proxytest.Timeout,
-		(&net.Dialer{}).DialContext
+	r.headerTimeout, r.probeTimeout = proxytest.Timeout, proxytest.Timeout
 	return r
 }
 
@@ -81,16 +79,20 @@ func newPeerFixtureOn(t *testing.T, l net.Listener, serve http.HandlerFunc) *pee
 		}
 	}
 	r.server.Start()
-	port := r.server.Listener.Addr().(*net.TCPAddr).Port
+	self.dial = func(ctx context.Context, _ *Node, _ string) (net.Conn, error) {
+		if pipes, ok := l.(*proxytest.PipeListener); ok {
+			return pipes.DialContext(ctx, "tcp", "")
+		}
+		return new(net.Dialer).DialContext(ctx, "tcp", l.Addr().String())
+	}
 	node := func(name string, modes ...string) Node {
-		return Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: modes,
-			Services: []Service{{"http", "127.0.0.1", uint16(port)}, {"rtsp", "127.0.0.1", uint16(port)}}},
+		return Node{Identity: Identity{Name: name, ID: newID(name), Role: Edge, Modes: modes},
 			State: Alive, Self: name == "self", contact: &contact{}}
 	}
 	v := &membershipView{edges: []Node{node("self"), node("far", "cache", "splitter")}}
 	v.nodes = v.edges
 	self.views.last.Store(v)
-	r.Upstream = self.Upstream(&r.origin).(*Upstream)
+	r.Upstream = upstreamOf(self, &r.origin)
 	t.Cleanup(func() {
 		r.http.CloseIdleConnections()
 		r.server.CloseClientConnections()
@@ -119,12 +121,8 @@ func (r *peerFixture) hangable(serve http.HandlerFunc) http.HandlerFunc {
 // get requests path with a sharing key, and returns the body.
 func (r *peerFixture) get(path string, key string) (body string, err error) {
 	r.t.Helper()
-	ctx := r.t.Context()
-	if key != "" {
-		ctx = proxy.WithSharedKey(ctx, key)
-	}
-	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, path, nil)
-	res, err := r.RoundTrip(req)
+	req, _ := http.NewRequestWithContext(r.t.Context(), http.MethodGet, path, nil)
+	res, err := r.Fetch(req, proxy.FetchOptions{SharedKey: key})
 	if err != nil {
 		return "", err
 	}
@@ -146,10 +144,10 @@ func fakeResponse(code int, body string, fields ...string) *http.Response {
 // A peer gets the path with its original encoding. Its response is used only if it confirms that encoding.
 func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 	t.Parallel()
-	f := func(path, want string, old bool) {
+	f := func(path, want string) {
 		t.Helper()
 		r := newPeerFixture(t, func(w http.ResponseWriter, req *http.Request) {
-			if req.URL.RawPath != "" && !old {
+			if req.URL.RawPath != "" {
 				w.Header().Set("Weir-Path", req.URL.RawPath)
 			}
 			io.WriteString(w, "peer "+req.RequestURI) //nolint:errcheck
@@ -161,11 +159,9 @@ func TestPeerRequestKeepsPathEncoding(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", path, body, err, want)
 		}
 	}
-	f("/a+b.mp4?c=1&b=2", "peer /a+b.mp4?c=1&b=2", false)
-	f("/a%2Bb.mp4?c=1&b=2", "peer /a%2Bb.mp4?c=1&b=2", false)
-	f("/o/a%2Fb/", "peer /o/a%2Fb/", false)
-	f("/a+b.mp4", "peer /a+b.mp4", true)
-	f("/a%2Bb.mp4", "origin /a%2Bb.mp4", true) // the first release would serve /a+b.mp4
+	f("/a+b.mp4?c=1&b=2", "peer /a+b.mp4?c=1&b=2")
+	f("/a%2Bb.mp4?c=1&b=2", "peer /a%2Bb.mp4?c=1&b=2")
+	f("/o/a%2Fb/", "peer /o/a%2Fb/")
 }
 
 func TestRequestGoesToOwner(t *testing.T) {
@@ -188,30 +184,28 @@ func TestRequestGoesToOwner(t *testing.T) {
 	f("", "origin")
 	f("passthrough:/a", "origin") // no edge runs this mode
 	for _, method := range []string{http.MethodHead, http.MethodPost} {
-		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), method, "/a", nil)
-		if res, err := r.RoundTrip(req); err != nil || res.ContentLength != 6 {
+		req, _ := http.NewRequestWithContext(t.Context(), method, "/a", nil)
+		if res, err := r.Fetch(req, proxy.FetchOptions{SharedKey: "cache:/a"}); err != nil || res.ContentLength != 6 {
 			t.Errorf("%s did not go to the origin: %v", method, err)
 		}
 	}
 }
 
-func TestFillForHTTPSBypassesAPeerThatIgnoresTheScheme(t *testing.T) {
+func TestConfirmationsStayBetweenEdges(t *testing.T) {
 	t.Parallel()
-	for confirmed, want := range map[string]string{"": "origin", "https": "far"} {
-		r := newPeerFixture(t, func(w http.ResponseWriter, _ *http.Request) {
-			w.Header().Set(optional.SchemeHeader, confirmed)
-			fmt.Fprint(w, "far")
-		})
-		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
-		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
-		req.Header.Set("X-Forwarded-Proto", "https")
-		res, err := r.RoundTrip(req)
-		proxytest.Must(t, err)
-		body, _ := io.ReadAll(res.Body)
-		res.Body.Close()
-		if string(body) != want || res.Header[optional.SchemeHeader] != nil {
-			t.Errorf("confirmed %q: %q with %v, want %q", confirmed, body, res.Header, want)
-		}
+	r := newPeerFixture(t, func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set(proxy.SchemeHeader, "https")
+		w.Header().Set(proxy.PathHeader, "/%61")
+		fmt.Fprint(w, "far")
+	})
+	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "/%61", nil)
+	req.Header.Set("X-Forwarded-Proto", "https")
+	res, err := r.Fetch(req, proxy.FetchOptions{SharedKey: "cache:/a"})
+	proxytest.Must(t, err)
+	body, _ := io.ReadAll(res.Body)
+	res.Body.Close()
+	if string(body) != "far" || res.Header[proxy.SchemeHeader] != nil || res.Header[proxy.PathHeader] != nil {
+		t.Errorf("%q with %v", body, res.Header)
 	}
 }
 
@@ -220,7 +214,6 @@ func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 		pipes := proxytest.NewPipeListener()
 		code := http.StatusOK
 		r := newPeerFixtureOn(t, pipes, func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(code) })
-		r.http.DialContext = pipes.DialContext
 		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 		for code = range map[int]bool{401: true, 403: true, 429: true, 500: true, 502: true, 503: true, 504: true} {
 			if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
@@ -233,10 +226,6 @@ func TestPeerRefusalFallsBackToOrigin(t *testing.T) {
 		}
 		if n := r.conns.Load(); n != 1 {
 			t.Errorf("%d connections: refusals must not exclude a peer", n)
-		}
-		code = http.StatusOK // what older releases send for a canceled request
-		if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
-			t.Errorf("after a blank 200 of the peer: %q, %v", got, err)
 		}
 	})
 }
@@ -285,7 +274,6 @@ func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 			}
 			fmt.Fprint(w, "far")
 		})
-		r.http.DialContext = pipes.DialContext
 		r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
 		for _, path := range []string{"/slow", "/fast"} {
 			want := map[string]string{"/slow": "origin", "/fast": "far"}[path]
@@ -297,21 +285,6 @@ func TestSlowResponseDoesNotExcludePeer(t *testing.T) {
 			t.Errorf("excluded: %v", s.Excluded)
 		}
 	})
-}
-
-// A peer without an HTTP listener still gets RTSP pulls.
-func TestPeerWithoutHTTPListener(t *testing.T) {
-	t.Parallel()
-	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
-	r.c.currentView().edges[1].Services = r.c.currentView().edges[1].Services[1:] // RTSP only
-	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "origin"), nil }
-	if got, err := r.get("/a", "cache:/a"); got != "origin" || err != nil {
-		t.Errorf("%q, %v", got, err)
-	}
-	if r.owner("splitter", "splitter:/cam", nil) == nil ||
-		r.owner("splitter", "splitter:/cam", []string{"edge far"}) != nil {
-		t.Error("the pull's owner is skipped, or chosen although it is to be avoided")
-	}
 }
 
 // A draining peer is expected to stop, so its exclusion is no warning.
@@ -396,11 +369,11 @@ func TestBodyResumesAtOrigin(t *testing.T) {
 	f := func(rangeOf, tag string, want []byte, complete bool) {
 		t.Helper()
 		r.excluded, etag, ranged = map[ID]time.Time{}, tag, ""
-		req, _ := http.NewRequestWithContext(proxy.WithSharedKey(t.Context(), "cache:/a"), http.MethodGet, "/a", nil)
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "/a", nil)
 		if rangeOf != "" {
 			req.Header.Set("Range", rangeOf)
 		}
-		res, err := r.RoundTrip(req)
+		res, err := r.Fetch(req, proxy.FetchOptions{SharedKey: "cache:/a"})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -480,23 +453,19 @@ func TestSharingDisabled(t *testing.T) {
 		p := nodeConfig{name: "a", options: o}.build(t)
 		defer p.kill()
 		p.opt.Share = o.Share
-		if p.Upstream(&origin) != proxy.Upstream(&origin) {
-			t.Errorf("%s: Upstream did not return the direct route", what)
+		if upstreamOf(p, &origin) != nil {
+			t.Errorf("%s: the edge has an Upstream through its peers", what)
 		}
 	}
 	f("without keys", Options{})
 	f("off", Options{Share: "off", KeyFile: keyFile(t, 'a')})
 }
 
-type localFolder struct{ proxy.Upstream }
-
-func (localFolder) IsLocal(path string) bool { return strings.HasPrefix(path, "/vod/") }
-
 func TestLocalFilesAreNotFetchedFromPeers(t *testing.T) {
 	t.Parallel()
 	r := newPeerFixture(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "far") })
 	r.origin.RoundTripFunc = func(*http.Request) (*http.Response, error) { return fakeResponse(200, "local"), nil }
-	r.next = localFolder{r.next}
+	r.isLocal = func(path string) bool { return strings.HasPrefix(path, "/vod/") }
 	for path, want := range map[string]string{"/vod/a/index.m3u8": "local", "/hls/index.m3u8": "far"} {
 		if got, err := r.get(path, "cache:/a"); got != want {
 			t.Errorf("%s: %q, %v, want %q", path, got, err, want)
@@ -504,14 +473,7 @@ func TestLocalFilesAreNotFetchedFromPeers(t *testing.T) {
 	}
 }
 
-func TestOlderEdgeIsNotAskedForAConnect(t *testing.T) {
-	t.Parallel()
-	r := newPeerFixture(t, func(http.ResponseWriter, *http.Request) {})
-	for _, edge := range []string{"", "edge far"} {
-		link, err := r.DialRTSP(t.Context(), proxy.DialRequest{Path: "/cam", Edge: edge, HasConnect: true})
-		if err == nil && link != nil && link.Mark != "" {
-			link.Close()
-			t.Errorf("edge %q: the link leads to the older edge", edge)
-		}
-	}
+// upstreamOf returns the Upstream of a node whose origins have no health checks and no local folders.
+func upstreamOf(n *testNode, next proxy.Upstream) *Upstream {
+	return n.Upstream(next, proxy.NoOrigins{}, proxy.NoOrigins{}.IsLocal)
 }

@@ -14,8 +14,6 @@ type membershipView struct {
 	nodes []Node // sorted by name
 	edges []Node // the nodes that may own keys
 	names map[ID]string
-
-	plaintext []string // names of the other live edges that do not accept TLS
 }
 
 // A membershipCache holds the current membershipView, and the functions to call when it changes.
@@ -82,6 +80,10 @@ func (c *Cluster) buildView(now time.Time) *membershipView {
 		v.names[id] = m.Name
 	}
 	slices.SortFunc(v.nodes, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
-	c.selectEdges(v)
+	for _, n := range v.nodes {
+		if n.Role == Edge && n.State == Alive {
+			v.edges = append(v.edges, n)
+		}
+	}
 	return v
 }

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"weir/proxy"
+	"weir/proxy/sys/osfile"
 )
 
 // acmeRenewBefore is how long before its expiry a certificate is renewed, unless a third of its lifetime is less.
@@ -98,6 +99,7 @@ func newACMEManager(o *Options, log *zap.Logger) (*acmeManager, error) {
 		if err != nil {
 			return nil, fmt.Errorf("-tls.acme %s: %w", name, err)
 		}
+		osfile.WithholdMatching(dir, accountKeyFile+"*", strings.ToLower(ascii)+"*") // with temporary files
 		m.hosts = append(m.hosts, &acmeHost{name: ascii})
 	}
 	return m, nil

@@ -3,10 +3,10 @@ package front
 import (
 	"net/http"
 	"slices"
+	"time"
 
 	"weir/proxy"
 	"weir/proxy/format/cachecontrol"
-	"weir/proxy/optional"
 	"weir/proxy/traffic/httprule"
 )
 
@@ -14,17 +14,23 @@ import (
 // response stays valid. The front then applies the policy to every response, after all other changes of its header:
 // in responseGuard, and for the fast path in writeHit.
 type cachePolicy struct {
-	isProtected bool   // see proxy.Viewer.Protected
-	isForWeir   bool   // the client is a peer or a lower tier, which has its own admission control and error lifetimes
+	isProtected bool // see proxy.Viewer.Protected
+	isForWeir   bool // the client is a peer or a lower tier, which has its own admission control and error lifetimes
+	isForPeer   bool
 	credential  string // the request header by which a protected response for such a client varies; may be empty
+
+	expires  time.Time       // see proxy.Viewer.Expires
+	approval *proxy.Approval // may be nil; with one, the response is protected
 
 	rules httprule.Editor // applied first, so that they cannot undo the policy
 }
 
 // newCachePolicy returns the policy for r, which must still have its credentials.
 func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cachePolicy {
-	mayShare := cachecontrol.IsFromLowerTier(r.Header) && !hasRequestGrant(v)
-	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || mayShare}
+	mayShare := cachecontrol.IsFromLowerTier(r.Header) && !v.HasRequestGrant()
+	p := cachePolicy{isProtected: v.Protected, isForWeir: v.Peer || mayShare, isForPeer: v.Peer}
+	p.expires = v.Expires
+	p.approval = v.Approval
 	if !v.Peer { // a peer caches the origin's header, and applies its own rules
 		p.rules = rules
 	}
@@ -38,24 +44,27 @@ func newCachePolicy(r *http.Request, v *proxy.Viewer, rules httprule.Editor) cac
 	return p
 }
 
-func hasRequestGrant(v *proxy.Viewer) bool {
-	g, ok := v.Grant.(optional.RequestGrant)
-	return ok && g.IsPerRequest()
-}
-
 // apply adjusts the header of a response with the given status.
 func (p cachePolicy) apply(status int, h http.Header) {
+	isPrivate := cachecontrol.RestoreForTier(h) || p.isProtected // the rules then edit what a lower tier gets
 	p.rules.Edit(status, h)
-	if p.isForWeir {
-		if p.credential != "" { // for a cache that passes on the Via of a lower tier, or a forged one
-			h["Vary"] = append(slices.Clip(h["Vary"]), p.credential)
-		}
-		return
+	addCookies(h, p.approval)
+	if p.hasSharedExpiry() {
+		cachecontrol.ExpireBy(h, p.expires)
 	}
-	if status >= http.StatusBadRequest && h["Cache-Control"] == nil && h["Expires"] == nil {
+	if p.isForWeir && p.credential != "" {
+		h["Vary"] = append(slices.Clip(h["Vary"]), p.credential)
+	}
+	lacksLifetime := h["Cache-Control"] == nil && h["Expires"] == nil
+	if !p.isForWeir && status >= http.StatusBadRequest && lacksLifetime {
 		h["Cache-Control"] = []string{errorCacheControl(status)}
 	}
-	if p.isProtected {
+	if !isPrivate || p.isForPeer {
+		return
+	}
+	if p.isForWeir {
+		cachecontrol.MarkPrivateAboveTier(h)
+	} else {
 		cachecontrol.MarkPrivate(h)
 	}
 }
@@ -64,6 +73,14 @@ func (p cachePolicy) apply(status int, h http.Header) {
 func (p cachePolicy) applyEncoded(h proxy.EncodedHeader) proxy.EncodedHeader {
 	status := h.Status()
 	h = p.rules.EditEncoded(status, h)
+	if p.approval != nil {
+		for _, cookie := range p.approval.Cookies {
+			h = h.Add("Set-Cookie", []byte(cookie))
+		}
+	}
+	if p.hasSharedExpiry() {
+		h = cachecontrol.ExpireByEncoded(h, p.expires)
+	}
 	if status >= http.StatusBadRequest && !h.Has("Cache-Control") && !h.Has("Expires") {
 		h = h.Add("Cache-Control", []byte(errorCacheControl(status)))
 	}
@@ -72,6 +89,9 @@ func (p cachePolicy) applyEncoded(h proxy.EncodedHeader) proxy.EncodedHeader {
 	}
 	return h
 }
+
+// hasSharedExpiry reports whether a shared cache may store the response, but only until the link's token expires.
+func (p cachePolicy) hasSharedExpiry() bool { return !p.expires.IsZero() && !p.isProtected }
 
 // errorCacheControl returns the Cache-Control of an error that has none, which some CDNs would keep for minutes. What
 // is missing may appear at any moment, and other errors may concern only one client.

@@ -44,7 +44,7 @@ func TestFirstByteTimeout(t *testing.T) {
 
 func TestFirstByteTimeoutOnSockets(t *testing.T) {
 	t.Parallel()
-	d := startFront(t, fakeHandler{}, func(c *Config) { c.FirstByte = 20 * time.Millisecond })
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.RequestTimeout = 20 * time.Millisecond })
 	d.client(t, d.dialRTSP).readUntilClosed()
 	d.client(t, d.dialHTTP).readUntilClosed()
 }

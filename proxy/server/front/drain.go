@@ -38,7 +38,7 @@ func (f *Front) waitAfterHandOver(srv *http.Server) {
 		return
 	}
 	srv.SetKeepAlivesEnabled(false) // close each connection after its pending response
-	f.ownHTTP2.Drain()
+	f.ownHTTP2.HandOver()
 	tick := time.NewTicker(handOverPollInterval)
 	defer tick.Stop()
 	for f.connections() > 0 {

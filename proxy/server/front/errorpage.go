@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"strings"
 
+	"weir/proxy"
 	"weir/proxy/monitor/webui"
 )
 
@@ -27,6 +28,10 @@ var errorPages = map[int]errorPage{
 	http.StatusTooManyRequests: newErrorPage("429", "Limit reached",
 		"You have too many streams open, or opened them too quickly. Close one, wait a moment and reload the page."),
 }
+
+// tokenPage replaces the page of 401 at an edge that takes no passwords.
+var tokenPage = newErrorPage("401", "Sign-in required",
+	"This page needs a link with a valid token. Check that your link is complete.")
 
 const errorHTML = `{{template "head" .Title}}
 <main class="panel">
@@ -68,9 +73,20 @@ func isEmbedded(r *http.Request) bool {
 // unchanged, such as an origin's own error page.
 type errorPageWriter struct {
 	http.ResponseWriter
-	target     string // of the request, as received
-	isEmbedded bool
-	isPage     bool
+	target      string // of the request, as received
+	isEmbedded  bool
+	hasBadToken bool // the URL has a token that opens no page
+	isPage      bool
+}
+
+// newErrorPageWriter returns the writer for the request of v. refusal is the result of admitHTTP.
+func newErrorPageWriter(w http.ResponseWriter, r *http.Request, v *proxy.Viewer, refusal error) *errorPageWriter {
+	hasToken := v.PathToken != "" || v.CredentialQuery() != ""
+	isRejected := refusal != nil && proxy.Refused(refusal).Reason == proxy.Forbidden
+	return &errorPageWriter{
+		ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r),
+		hasBadToken: hasToken && isRejected && !proxy.Refused(refusal).IsOutOfScope,
+	}
 }
 
 // Unwrap supports [http.ResponseController].
@@ -84,6 +100,9 @@ func (w *errorPageWriter) WriteHeader(status int) {
 		h.Get("X-Content-Type-Options") != "nosniff" || h.Get("Content-Encoding") != "" {
 		w.ResponseWriter.WriteHeader(status)
 		return
+	}
+	if status == http.StatusUnauthorized && strings.HasPrefix(h.Get("WWW-Authenticate"), "Bearer ") {
+		page = tokenPage
 	}
 	w.isPage = true
 	h.Del("Content-Length")
@@ -99,7 +118,8 @@ func (w *errorPageWriter) WriteHeader(status int) {
 func (w *errorPageWriter) homeLink(status int) string {
 	path, query, hasQuery := strings.Cut(w.target, "?")
 	isBelowHome := path != "/" && strings.HasPrefix(path, "/")
-	if status == http.StatusUnauthorized || w.isEmbedded || !isBelowHome {
+	isRefusedToo := status == http.StatusUnauthorized || w.hasBadToken
+	if isRefusedToo || w.isEmbedded || !isBelowHome {
 		return ""
 	}
 	to := "./" + strings.Repeat("../", strings.Count(path, "/")-1)

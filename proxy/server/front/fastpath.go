@@ -173,7 +173,7 @@ func (c *fastPathConn) extendIdle(err error) bool {
 	if c.lastResponse.IsZero() || !errors.Is(err, os.ErrDeadlineExceeded) {
 		return false
 	}
-	deadline := c.lastResponse.Add(c.f.cfg.Idle)
+	deadline := c.lastResponse.Add(c.f.cfg.IdleTimeout)
 	return time.Now().Before(deadline) && c.SetReadDeadline(deadline) == nil
 }
 
@@ -182,8 +182,8 @@ func (c *fastPathConn) extendIdle(err error) bool {
 func (c *fastPathConn) passToNetHTTP(b, rest []byte) int {
 	c.betweenRequests, c.state = false, inLine.advance(rest)
 	if !c.lastResponse.IsZero() {
-		c.SetReadDeadline(c.lastResponse.Add(c.f.cfg.Idle)) //nolint:errcheck // the next read reports it
-		c.SetWriteDeadline(time.Time{})                     //nolint:errcheck // the next write reports it
+		c.SetReadDeadline(c.lastResponse.Add(c.f.cfg.IdleTimeout)) //nolint:errcheck // the next read reports it
+		c.SetWriteDeadline(time.Time{})                            //nolint:errcheck // the next write reports it
 		c.lastResponse, c.stallDeadline = time.Time{}, time.Time{}
 	}
 	return copy(b, rest)
@@ -320,6 +320,8 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64,
 	switch {
 	case c.records != nil:
 		sent, err = c.writeSecure(x.vec)
+	case h.File != nil:
+		sent, err = c.writeFile(h.Header, h.File)
 	case h.ZeroCopy:
 		sent, err = c.writePlain(&x.vec, tcp.WritePages)
 	case h.IsShared:
@@ -334,7 +336,8 @@ func (c *fastPathConn) writeHit(x *exchange, h *proxy.FastResponse) (sent int64,
 // endWait applies what has happened to the connection while a response was not ready. Nothing reads from it meanwhile,
 // which would take a goroutine. The cache records a viewer that has left a fill, as it does in ServeHTTP.
 func (c *fastPathConn) endWait(x *exchange, h *proxy.FastResponse) error {
-	if x.record.Cache != "" && c.tcp != nil && hasHungUp(c.tcp) {
+	hasAwaitedFill := x.record.Cache != "" && h.File == nil
+	if hasAwaitedFill && c.tcp != nil && hasHungUp(c.tcp) {
 		x.record.Status = outcome.StatusClosed
 		return context.Canceled
 	}
@@ -359,6 +362,22 @@ func (c *fastPathConn) writePlain(
 			(n >= minProgress || progress.hasAdvanced(c.tcp, c.written.Load()))
 	}
 	return sent, err
+}
+
+// writeFile writes a header and a file to the socket, with sendfile where the system has it.
+func (c *fastPathConn) writeFile(header []byte, file *io.LimitedReader) (sent int64, err error) {
+	c.refreshDeadline()
+	c.precedesFile = true
+	n, err := c.conn.Write(header)
+	c.precedesFile = false
+	if err != nil {
+		return int64(n), err
+	}
+	sent, err = c.conn.ReadFrom(file)
+	if err == nil && file.N > 0 {
+		err = io.ErrUnexpectedEOF
+	}
+	return int64(n) + sent, err
 }
 
 // writeSecure writes vec through TLS. A timeout is fatal to TLS, so conn extends the deadline below it. That needs
@@ -391,7 +410,7 @@ func (c *fastPathConn) writeSecure(vec net.Buffers) (sent int64, err error) {
 // refreshDeadline moves the write deadline once less than half of the timeout is left. Reading the clock is cheaper
 // than moving the deadline for each write.
 func (c *fastPathConn) refreshDeadline() {
-	d := min(stallTimeout, c.f.cfg.Idle)
+	d := min(stallTimeout, c.f.cfg.IdleTimeout)
 	if now := time.Now(); c.stallDeadline.Sub(now) < d/2 {
 		c.stallDeadline = now.Add(d)
 		c.SetWriteDeadline(c.stallDeadline) //nolint:errcheck // the write reports it

@@ -35,7 +35,7 @@ func TestFastPathStallTimeoutOnSockets(t *testing.T) {
 		}
 		p := newPacer(limit / 15)
 		d := startFront(t, fakeHandler{}, withHandler(hitterFunc{fakeHandler{t: t, http: serveOK}, hit}),
-			func(c *Config) { c.Idle = limit })
+			func(c *Config) { c.IdleTimeout = limit })
 		c := d.client(t, d.dialHTTP)
 		c.Conn.(*net.TCPConn).SetReadBuffer(chunk) //nolint:errcheck // only shortens the test
 		for ; hits.Load() == 0; p.sleep() {        // net/http may have read ahead and served it

@@ -40,8 +40,8 @@ func TestFastPathChecksGateOnce(t *testing.T) {
 		request(httpRequest("GET /refused"), "Too Many", 429)
 		request(httpRequest("GET /refused", "Range: bytes=0-"), "Too Many", 429)
 		request(get, "Subject:7", 200)
-		if n := e.hits.Load(); n != 2 {
-			t.Errorf("%d fast-path responses, want 2", n)
+		if n := e.hits.Load(); n != 3 {
+			t.Errorf("%d fast-path responses, want 3", n)
 		}
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"weir/proxy"
+	"weir/proxy/traffic/httprule"
 )
 
 // Every request that the fast path accepts is parsed identically by net/http, and has no feature that needs net/http.
@@ -26,7 +27,7 @@ func FuzzParseFastRequest(f *testing.F) {
 	f.Add(httpRequest("GET /a", "range: bytes=0-", "If-None-Match: *", "Referer: x", "Via: 1.1 cdn", "te: trailers"))
 	f.Add(httpRequest("GET /a", "If-Range: x", "Cache-Control: no-cache", "If-Modified-Since: y", "Origin: z"))
 	f.Add(httpRequest("GET /a", "weir-a-name-of-more-than-thirty-one-bytes: x"))
-	front := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("192.0.2.0/24")}}}}
+	front := &Front{cfg: Config{Options: Options{TrustedProxies: Prefixes{netip.MustParsePrefix("192.0.2.0/24")}}}}
 	f.Fuzz(func(t *testing.T, in string) {
 		r := &exchange{remote: netip.MustParseAddrPort("192.0.2.7:50000")}
 		n := r.parse([]byte(in))
@@ -55,6 +56,7 @@ func FuzzParseFastRequest(f *testing.F) {
 			Origin: h.Header.Get("Origin"), Referer: h.Referer(), IsExtended: r.header.class > plainRequest,
 			IfNoneMatch: h.Header.Get("If-None-Match"), IfModifiedSince: h.Header.Get("If-Modified-Since"),
 			Range: h.Header.Get("Range"), CacheControl: h.Header.Get("Cache-Control"),
+			CustomHeaders: uint64(httprule.CustomHeadersOf(h.Header)),
 		}
 		isOffered := r.header.class <= extendedRequest
 		if (isOffered && got != want) || *got.Viewer != *viewer {

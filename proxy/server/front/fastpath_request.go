@@ -129,8 +129,11 @@ func (h *requestHeader) parse(lines string) bool {
 		if colon == 0 || !strings.HasPrefix(lines[colon:], ":") || !strings.HasPrefix(lines[end:], "\r\n") {
 			return false
 		}
-		if field, ok := lookUpHeader(lines[:colon]); ok {
-			h.add(field, strings.Trim(lines[colon+1:end], " "))
+		name, value := lines[:colon], strings.Trim(lines[colon+1:end], " ")
+		if field, ok := lookUpHeader(name); ok {
+			h.add(field, value)
+		} else {
+			h.custom.Add(name, value)
 		}
 		lines = lines[end+2:]
 	}
@@ -157,8 +160,9 @@ func (r *fastPathRequest) describe(p *proxy.FastRequest, v *proxy.Viewer) {
 	p.Viewer, p.Query = v, v.Query
 	p.AcceptEncoding = h.get(acceptEncodingField)
 	p.Origin, p.Referer = h.get(originField), h.get(refererField)
+	p.CustomHeaders = uint64(h.custom)
 	p.IsHTTP2 = r.isHTTP2
-	p.IsExtended = r.isHTTP2 || h.class >= extendedRequest // a handler of an earlier release expects only HTTP/1.1
+	p.IsExtended = r.isHTTP2 || h.class >= extendedRequest
 	p.IfNoneMatch, p.IfModifiedSince = h.get(ifNoneMatchField), h.get(ifModifiedSinceField)
 	p.Range, p.CacheControl = h.get(rangeField), h.get(cacheControlField)
 }

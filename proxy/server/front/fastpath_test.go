@@ -204,9 +204,11 @@ func TestFastPathMatchesNetHTTP(t *testing.T) {
 		f(1, httpRequest("CONNECT edge:1"))
 		f(1, httpRequest("DELETE /a"))
 		f(1, httpRequest("POST /a", "Content-Length: 0"))
-		for _, header := range []string{"Range: bytes=0-", "If-None-Match: *", "if-modified-since: x", "IF-RANGE: x",
-			"Cache-Control: no-cache",
-			"pragma: x", "Content-Length: 0", "TE: trailers", "Trailer: X", "Via: 1.1 x",
+		for _, header := range []string{"Range: bytes=0-", "If-None-Match: *", "if-modified-since: x",
+			"Cache-Control: no-cache", "TE: trailers", "Via: 1.1 x"} {
+			f(2, httpRequest("GET /a", header))
+		}
+		for _, header := range []string{"IF-RANGE: x", "pragma: x", "Content-Length: 0", "Trailer: X",
 			"Max-Forwards: 1", "Weir-Peer: x",
 			"HTTP2-Settings: x", "Proxy-Connection: keep-alive", "Proxy-Authorization: x", "Connection: keep-alive, x",
 			"Connection: x",
@@ -319,15 +321,9 @@ func TestFastPathAlternatesWithNetHTTP(t *testing.T) {
 	})
 }
 
-// An extendedEchoHandler is an echoHandler that accepts extended requests.
-type extendedEchoHandler struct{ echoHandler }
-
-func (e *extendedEchoHandler) ExtendedHandler() proxy.FastHandler { return e }
-
-func TestExtendedRequestsNeedAnExtendedHandler(t *testing.T) {
-	extended := &extendedEchoHandler{}
-	isHit := func(h proxy.FastHandler, header string) bool {
-		f, x := &Front{cfg: Config{Gate: proxy.Open}, fastHandler: h}, &exchange{}
+func TestWhichExtendedRequestsAreHits(t *testing.T) {
+	isHit := func(header string) bool {
+		f, x := &Front{cfg: Config{Gate: proxy.Open}, fastHandler: &echoHandler{}}, &exchange{}
 		if x.parse([]byte(httpRequest("GET /a", header))) == 0 {
 			return false
 		}
@@ -338,18 +334,15 @@ func TestExtendedRequestsNeedAnExtendedHandler(t *testing.T) {
 		"If-None-Match: *", "if-modified-since: x", "Range: bytes=0-", "Cache-Control: no-cache", "Via: 1.1 cdn",
 		"TE: trailers",
 	} {
-		if !isHit(extended, header) {
+		if !isHit(header) {
 			t.Errorf("%q is no hit", header)
-		}
-		if isHit(&echoHandler{}, header) || isHit(struct{ *extendedEchoHandler }{extended}, header) {
-			t.Errorf("%q reaches a handler that does not expect it", header)
 		}
 	}
 	for _, header := range []string{
 		"If-Match: *", "If-Range: x", "If-None-Match:", "Range: bytes=0-\r\nRange: bytes=1-", "TE: gzip",
 		"Via: 1.1 weir-abc, 1.1 cdn",
 	} {
-		if isHit(extended, header) {
+		if isHit(header) {
 			t.Errorf("%q is a hit", header)
 		}
 	}

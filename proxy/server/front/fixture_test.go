@@ -66,7 +66,7 @@ type testFront struct {
 // startFront runs a front on real sockets, by default with timeouts that no test reaches.
 func startFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *testFront {
 	t.Helper()
-	longTimeouts := func(c *Config) { c.FirstByte, c.Idle = 10*proxytest.Timeout, 10*proxytest.Timeout }
+	longTimeouts := func(c *Config) { c.RequestTimeout, c.IdleTimeout = 10*proxytest.Timeout, 10*proxytest.Timeout }
 	d := newTestFront(t, l, append([]func(*Config){longTimeouts}, configure...)...)
 	d.dialRTSP, d.dialHTTP = socketDialer(d.rtsp), socketDialer(d.http)
 	d.dialRTSPS, d.dialHTTPS = socketDialer(d.rtsps), socketDialer(d.https)
@@ -92,8 +92,8 @@ func newTestFront(t testing.TB, l fakeHandler, configure ...func(*Config)) *test
 	cfg := Config{
 		Options: Options{
 			HTTP: "127.0.0.1:0", RTSP: "127.0.0.1:0", HTTP2Server: http2ServerOf(t),
-			FirstByte: 10 * time.Second, Idle: 2 * time.Minute,
-			DrainNotice: 5 * time.Second, DrainTimeout: 100 * time.Second,
+			RequestTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute,
+			DrainDelay: 5 * time.Second, DrainTimeout: 100 * time.Second,
 		},
 		Handler: l, Gate: d.gate, Metrics: prometheus.NewRegistry(), Log: proxytest.Logger(t),
 	}

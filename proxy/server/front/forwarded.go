@@ -72,7 +72,7 @@ func (f *Front) firstUntrustedHop(
 			return last
 		}
 		last = netip.AddrPortFrom(a.Unmap().WithZone(""), 0)
-		if !f.cfg.Forwarded.contains(last.Addr()) {
+		if !f.cfg.TrustedProxies.contains(last.Addr()) {
 			return last
 		}
 	}

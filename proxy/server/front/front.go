@@ -4,8 +4,8 @@
 // at shutdown. It knows nothing about media.
 //
 // Simple HTTP/1.1 requests for which the handler has a response ready ([proxy.FastHandler]) take a fast path that
-// bypasses net/http, with or without TLS; see fastPathConn. HTTP/2 is served by net/http or by package h2, as
-// Options.HTTP2Server selects.
+// bypasses net/http, with or without TLS; see fastPathConn. HTTP/2 is served by package h2, or without hits by
+// net/http if Options.HTTP2Server selects that.
 //
 // The client's address comes from a PROXY protocol header, X-Forwarded-For or Forwarded only if the sender is a
 // configured proxy. Credentials that admission control has consumed are removed before the handler sees an HTTP
@@ -29,7 +29,6 @@
 package front
 
 import (
-	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -45,7 +44,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/alert"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 	"weir/proxy/protocol/icecast"
 	"weir/proxy/protocol/rtsp"
 	"weir/proxy/server/front/internal/h2"
@@ -66,11 +64,11 @@ type Config struct {
 	Metrics prometheus.Registerer
 	Log     *zap.Logger
 
-	// Recorder gets the end of each request. If it is nil, that of Gate does; see [outcome.Of].
+	// Recorder gets the end of each request. It may be nil.
 	Recorder *outcome.Recorder
 
 	// Priority is the part of admission control that protects playing viewers from a crowd. It may be nil.
-	Priority optional.ConnPrioritizer
+	Priority ConnPrioritizer
 
 	// Ready returns why the node is not ready for viewers, or nil. It decides the health checks on the viewers' ports.
 	// The error of an overload is a [proxy.Refusal] with that reason. Ready may be nil.
@@ -92,6 +90,9 @@ type Config struct {
 	// TakesPathTokens reports whether a path may begin with a token; see package pathtoken. It may be nil.
 	TakesPathTokens func() bool
 
+	// FallbackOf returns the path of the page that replaces a 404 for a path, or "". It does no I/O, and may be nil.
+	FallbackOf func(path string) string
+
 	// Resolver extends the rules for a stream to its other URLs. It may be nil.
 	Resolver proxy.Resolver
 	// PublicAddress is where the rule option https-only sends viewers: a base URL, only a host, or the zero value.
@@ -109,7 +110,7 @@ type Front struct {
 	rtsp, rtsps        *listener
 	peerRTSP, peerHTTP *listener // nil without a cluster
 	ports              []protocolPort
-	ownHTTP2           h2.Server // has connections only if cfg.HTTP2Server selects it
+	ownHTTP2           h2.Server // has no connections if cfg.HTTP2Server selects net/http
 	rules              atomic.Pointer[httprule.Set]
 	draining           atomic.Bool
 	lastReadiness      atomic.Pointer[readinessResult]
@@ -121,7 +122,7 @@ type Front struct {
 
 	mu      sync.Mutex
 	tunnels rtsp.TunnelRegistry
-	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn, *http2Writer, *h2.Stream or *http.Request
+	viewers map[any]context.CancelFunc // keyed by *conn, *fastPathConn, *h2.Stream or *http.Request
 	empty   chan struct{}              // closed when viewers becomes empty; nil without a waiter
 }
 
@@ -139,7 +140,7 @@ func New(cfg Config) (*Front, error) {
 	f := &Front{
 		cfg: cfg, log: cfg.Log.Named("front"), viewers: map[any]context.CancelFunc{},
 		timeoutChanged: make(chan struct{}, 1), handOverBegun: make(chan struct{}, 1),
-		outcomes: cmp.Or(cfg.Recorder, outcome.Of(cfg.Gate)),
+		outcomes: cfg.Recorder,
 	}
 	f.fastHandler, _ = cfg.Handler.(proxy.FastHandler)
 	f.rules.Store(cfg.Rules)

@@ -11,21 +11,20 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/wire"
-	"weir/proxy/optional"
 )
 
 // readyPath is the health check for load balancers that can probe only a viewers' port.
 const readyPath = "/.well-known/weir/readyz"
 
 // healthRefusal returns the refusal for a health check on c, or nil if the node is ready. While the node drains, its
-// Retry-After is Options.DrainNotice, the delay before the listener closes. Each exclude in the query leaves one part
+// Retry-After is Options.DrainDelay, the delay before the listener closes. Each exclude in the query leaves one part
 // out, as for /readyz.
 func (f *Front) healthRefusal(c *conn, query url.Values) *proxy.Refusal {
 	// The cluster's port and the old process of an upgrade get no viewers from a load balancer.
 	isBalanced := !f.handedOver.Load() && !f.isPeerConn(c)
 	switch {
 	case isBalanced && f.draining.Load():
-		return &proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainNotice}
+		return &proxy.Refusal{Reason: proxy.Draining, RetryAfter: f.cfg.DrainDelay}
 	case f.cfg.Waits != nil && f.cfg.Waits():
 		return &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: time.Second}
 	case !isBalanced || f.cfg.Ready == nil:
@@ -60,17 +59,17 @@ func (f *Front) readiness() error {
 
 // joinFailures joins the parts' own errors in a result of Config.Ready, except for those of the excluded parts.
 func joinFailures(err error, excluded []string) error {
-	joined, ok := err.(interface{ Unwrap() []error })
-	if !ok {
+	joined := proxy.JoinedErrors(err)
+	if joined == nil {
 		return err
 	}
 	var kept []error
-	for _, failure := range joined.Unwrap() {
-		part, ok := failure.(optional.PartError)
+	for _, failure := range joined {
+		part, ok := errors.AsType[*proxy.PartError](failure)
 		if !ok {
 			kept = append(kept, failure)
-		} else if !slices.Contains(excluded, part.Part()) {
-			kept = append(kept, errors.Unwrap(failure))
+		} else if !slices.Contains(excluded, part.Part) {
+			kept = append(kept, part.Err)
 		}
 	}
 	return errors.Join(kept...)

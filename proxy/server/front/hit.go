@@ -26,10 +26,13 @@ type exchange struct {
 	isChecked   bool          // admission control has checked viewer
 	refusal     error         // the result of that check
 
+	needs       responseNeeds
+	fallback    string // see Front.fallbackOf
+	fallbackFor string // see proxy.Viewer.FallbackFor
+
 	deferred *proxy.FastResponse // has left the request to ServeHTTP, and holds its place until that has ended
 
 	// These are for a hit.
-	needs        responseNeeds
 	request      proxy.FastRequest
 	rules        httprule.Chain
 	policy       cachePolicy
@@ -75,8 +78,13 @@ func (f *Front) findHit(ctx context.Context, x *exchange, served proxy.Stopper) 
 	}
 	x.rules = set.AppendMatches(x.rules, x.path)
 	x.policy.isProtected = v.Protected || answer.DependsOnReferer
+	x.policy.expires = v.Expires
+	x.policy.approval = v.Approval
 	x.policy.rules = httprule.Editor{Rules: x.rules, Site: x.header.get(originField), Viewer: v}
 	x.request.Served, x.request.CanDefer = served, true
+	x.request.MayBeStream = false
+	x.request.CanSendFile = x.conn != nil && x.conn.records == nil
+	x.fallback = f.fallbackOf(v)
 	x.needs = x.plan(x.path, x.target)
 	h := x.offerTo(f.fastHandler)
 	if h != nil {
@@ -96,7 +104,7 @@ func (x *exchange) offerTo(handler proxy.FastHandler) *proxy.FastResponse {
 	if len(x.rules) > 0 {
 		dropHeaders(x.rules, &x.request)
 	}
-	return x.request.OfferTo(handler)
+	return handler.Hit(&x.request)
 }
 
 // dropHeaders is [httprule.Chain.DropHeaders] for the headers that select the form of a hit.

@@ -26,8 +26,8 @@ const maxHTTPHeader = 64 << 10
 func (f *Front) httpServer(ctx context.Context) *http.Server {
 	return &http.Server{
 		Handler:           http.HandlerFunc(f.serveHTTP),
-		ReadHeaderTimeout: f.cfg.FirstByte,
-		IdleTimeout:       f.cfg.Idle,
+		ReadHeaderTimeout: f.cfg.RequestTimeout,
+		IdleTimeout:       f.cfg.IdleTimeout,
 		MaxHeaderBytes:    maxHTTPHeader,
 		// Request IDs, dates and ETags never repeat, but would keep HPACK's dynamic table full: 10 KB per connection.
 		// No entry fits in one byte, and 0 stands for the default.
@@ -86,14 +86,11 @@ func (f *Front) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	x.takesPathTokens = f.takesPathTokens()
 	x.readHeader(r)
 	if records, ok := r.Context().Value(connContextKey{}).(*recordBatcher); ok {
-		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.Idle, keepAlive: keepAlivePolicy{f, records.conn}}
+		h2 := &http2Writer{ResponseWriter: w, timeout: f.cfg.IdleTimeout}
 		if r.Method != http.MethodHead { // its body is discarded
 			h2.records = records
 		}
 		defer h2.finish()
-		if f.serveHTTP2Hit(h2, r, x) {
-			return
-		}
 		w = h2
 	}
 	f.serveRequest(w, r, x)
@@ -130,9 +127,11 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 		x.viewer = f.viewerOf(r, x, r.URL.Path)
 	}
 	raw := proxy.RawPath(r.URL, path)
-	needs := x.plan(path, raw)
+	x.fallback = f.fallbackOf(x.viewer)
+	x.needs = x.plan(path, raw)
+	needs := x.needs
 	if needs.has(needsErrorPage) {
-		w = &errorPageWriter{ResponseWriter: w, target: r.RequestURI, isEmbedded: isEmbedded(r)}
+		w = newErrorPageWriter(w, r, x.viewer, err)
 	}
 	if needs.has(needsSlashGuard) {
 		raw = guardSlashes(raw, path)
@@ -144,6 +143,7 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 	defer f.outcomes.Add(rec)
 	switch {
 	case err != nil:
+		addCookies(w.Header(), x.viewer.Approval)
 		keepAlivePolicy{f, clientConn(r)}.refuse(proxy.Refused(err), w.Header())
 		refuse(refusalWriter{w, rules, rec}, r, err)
 	case answer.Action != httprule.Serve:
@@ -153,7 +153,11 @@ func (f *Front) serveRequest(w http.ResponseWriter, r *http.Request, x *exchange
 	default:
 		f.outcomes.Begin(rec)
 		setTarget(w.Header(), r.URL, path, raw, x.viewer)
-		f.serve(w, r, needs, rules, rec)
+		if needs.has(needsFallback) {
+			f.serveWithFallback(w, r, x, rules, rec)
+		} else {
+			f.serve(w, r, needs, rules, rec)
+		}
 	}
 }
 
@@ -212,6 +216,7 @@ func (f *Front) serve(
 	policy := newCachePolicy(r, v, rules)
 	stripCredentials(r, v.Taken)
 	rules.Rules.DropHeaders(r.Header)
+	dropApprovalHeaders(r.Header, v.Approval)
 	c, ok := r.Context().Value(connContextKey{}).(*fastPathConn)
 	isInline := ok && c.betweenRequests
 	ctx, cancel := context.WithCancel(outcome.WithTrace(proxy.WithViewer(r.Context(), v), rec.Trace))
@@ -249,13 +254,13 @@ func (f *Front) serve(
 // setTarget replaces the URL of a request with what the handler gets to see. h is the header of the response.
 func setTarget(h http.Header, u *url.URL, path, raw string, v *proxy.Viewer) {
 	*u = url.URL{Path: path, RawPath: raw, RawQuery: v.Query, ForceQuery: u.ForceQuery}
-	if v.Peer && raw != "" { // confirms the raw path to the peer; older edges use the canonical one
+	if v.Peer && raw != "" { // 9a18b80e expects this confirmation
 		h[proxy.PathHeader] = []string{raw}
 	}
 }
 
-// withContext returns r with ctx. It reuses an inline request, which saves an allocation. net/http reads its own Request
-// again, such as Body to find unread bytes, and a handler may change that.
+// withContext returns r with ctx. It reuses an inline request, which saves an allocation. net/http reads its own
+// Request again, such as Body to find unread bytes, and a handler may change that.
 func withContext(ctx context.Context, r *http.Request, isInline bool) *http.Request {
 	if !isInline {
 		return r.WithContext(ctx)
@@ -270,7 +275,7 @@ func withContext(ctx context.Context, r *http.Request, isInline bool) *http.Requ
 func (f *Front) limitBody(w http.ResponseWriter, r *http.Request) {
 	if r.ContentLength != 0 {
 		// in-process writers have no deadlines
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.Idle)))
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(min(stallTimeout, f.cfg.IdleTimeout)))
 	}
 	if forward.IsIcecastSource(r) { // after a refusal, its media must not be parsed as the next request
 		w.Header().Set("Connection", "close")
@@ -336,9 +341,9 @@ func (f *Front) newViewer(x *exchange, method string) *proxy.Viewer {
 	v := &proxy.Viewer{
 		Addr: x.remote, Protocol: "http", Method: method, Host: x.host, Path: x.viewerPath, Target: x.target,
 		Query: x.query, Authorization: h.get(authorizationField), Cookie: h.get(cookieField),
-		UserAgent: h.get(userAgentField), PathToken: x.pathToken,
+		UserAgent: h.get(userAgentField), PathToken: x.pathToken, FallbackFor: x.fallbackFor,
 	}
-	if f.cfg.Forwarded.contains(x.remote.Addr()) {
+	if f.cfg.TrustedProxies.contains(x.remote.Addr()) {
 		x.isFromProxy = true
 		f.applyForwarding(v, h)
 	}

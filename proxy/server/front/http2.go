@@ -1,7 +1,6 @@
 package front
 
 import (
-	"net"
 	"net/http"
 	"strconv"
 	"sync"
@@ -12,9 +11,9 @@ import (
 // http2Chunk is the number of bytes that an HTTP/2 client must accept per timeout if the handler sets no deadline.
 const http2Chunk = 64 << 10
 
-// An http2Writer is the ResponseWriter of an HTTP/2 stream. It announces the body to the connection's recordBatcher. It
-// also resets the stream if the client stops reading while the handler has set no write deadline. The socket's deadline
-// does not cover this case, because the write waits for the stream's flow-control window.
+// An http2Writer is the ResponseWriter of a stream of net/http's HTTP/2 server. It announces the body to the
+// connection's recordBatcher. It also resets the stream if the client stops reading while the handler has set no write
+// deadline. The socket's deadline does not cover this case, because the write waits for the stream's window.
 //
 // It uses its own timer: a stream's deadline also fires between writes, and each change costs a message to the
 // connection's goroutine.
@@ -22,7 +21,6 @@ type http2Writer struct {
 	http.ResponseWriter
 	records     *recordBatcher // nil for HEAD
 	timeout     time.Duration
-	keepAlive   keepAlivePolicy
 	hasDeadline atomic.Bool // the handler has set its own
 	unflushed   bool
 	written     int64 // body bytes
@@ -30,8 +28,6 @@ type http2Writer struct {
 	mu      sync.Mutex
 	timer   *time.Timer
 	writing bool
-	isDone  bool // the handler has returned, so the ResponseWriter is invalid
-	isEnded bool // by End
 }
 
 // Unwrap is for [http.ResponseController].
@@ -94,32 +90,9 @@ func (w *http2Writer) FlushError() error {
 
 // finish sets a deadline for what net/http flushes after the handler has returned.
 func (w *http2Writer) finish() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	w.isDone = true
 	if w.unflushed && !w.hasDeadline.Load() {
 		_ = w.SetWriteDeadline(time.Now().Add(w.timeout))
 	}
-}
-
-// End implements [proxy.Stopper] for a hit. It resets the stream, which also cancels the request's context.
-func (w *http2Writer) End() {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if !w.isDone {
-		w.isEnded = true
-		_ = w.SetWriteDeadline(time.Unix(1, 0)) // the write reports it
-	}
-}
-
-// causeOf returns net.ErrClosed after End, whose write errors would look like timeouts, and otherwise err.
-func (w *http2Writer) causeOf(err error) error {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.isEnded {
-		return net.ErrClosed
-	}
-	return err
 }
 
 func (w *http2Writer) startTimer() {

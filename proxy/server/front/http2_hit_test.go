@@ -16,13 +16,11 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// An editingHitter is an extendedEchoHandler whose hits a test changes.
+// An editingHitter is an echoHandler whose hits a test changes.
 type editingHitter struct {
 	echoHandler
 	edit func(*proxy.FastRequest, *proxy.FastResponse)
 }
-
-func (e *editingHitter) ExtendedHandler() proxy.FastHandler { return e }
 
 func (e *editingHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	h := e.echoHandler.Hit(p)
@@ -40,15 +38,15 @@ func startHTTP2(t *testing.T, h proxy.Handler) (*testFront, *http.Client) {
 	return d, client
 }
 
-// Only a handler that accepts extended requests gets those of HTTP/2, and the response is that of ServeHTTP.
+// A FastHandler gets the requests of HTTP/2, and the response is that of ServeHTTP.
 func TestHTTP2Hits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		extended, released := &extendedEchoHandler{echoHandler{size: 3 * maxHitWrite}}, &echoHandler{size: 3 * maxHitWrite}
-		_, withHits := startHTTP2(t, extended)
-		_, without := startHTTP2(t, released)
+		fast, slow := &echoHandler{size: 3 << 20}, &echoHandler{size: 3 << 20}
+		_, withHits := startHTTP2(t, fast)
+		_, without := startHTTP2(t, struct{ proxy.Handler }{slow})
 		f := func(wantHits int64, method, target string, header http.Header) {
 			t.Helper()
-			extended.hits.Store(0)
+			fast.hits.Store(0)
 			var bodies [2]string
 			for i, client := range []*http.Client{withHits, without} {
 				req, _ := http.NewRequest(method, "https://edge"+target, nil)
@@ -59,9 +57,9 @@ func TestHTTP2Hits(t *testing.T) {
 				proxytest.Must(t, err)
 				bodies[i] = res.Status + res.Header.Get("Content-Length") + string(body)
 			}
-			if bodies[0] != bodies[1] || extended.hits.Load() != wantHits || released.hits.Load() != 0 {
+			if bodies[0] != bodies[1] || fast.hits.Load() != wantHits || slow.hits.Load() != 0 {
 				t.Errorf("%s %s %v: %d hits, want %d\nfast: %.600q\nslow: %.600q",
-					method, target, header, extended.hits.Load(), wantHits, bodies[0], bodies[1])
+					method, target, header, fast.hits.Load(), wantHits, bodies[0], bodies[1])
 			}
 		}
 		f(1, "GET", "/a?b=c", http.Header{"Cookie": {"a=b; c=d"}})
@@ -107,7 +105,7 @@ func TestHTTP2HitIsAborted(t *testing.T) {
 func TestDrainWaitsForHTTP2Hit(t *testing.T) {
 	f := func(delay time.Duration, wantComplete bool) {
 		synctest.Test(t, func(t *testing.T) {
-			e := &extendedDelayedHitter{delayedHitter{delay: delay}}
+			e := &delayedHitter{delay: delay}
 			d, client := startHTTP2(t, e)
 			d.SetDrainTimeout(10 * time.Second)
 			time.AfterFunc(time.Second, d.stop)
@@ -128,10 +126,6 @@ func TestDrainWaitsForHTTP2Hit(t *testing.T) {
 	f(time.Hour, false)
 }
 
-type extendedDelayedHitter struct{ delayedHitter }
-
-func (e *extendedDelayedHitter) ExtendedHandler() proxy.FastHandler { return e }
-
 type deferredKey struct{}
 
 // A deferringHitter leaves each request to ServeHTTP after a wait.
@@ -139,8 +133,6 @@ type deferringHitter struct {
 	fakeHandler
 	waits, done atomic.Int64
 }
-
-func (e *deferringHitter) ExtendedHandler() proxy.FastHandler { return e }
 
 func (e *deferringHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	if !p.CanDefer {
@@ -154,7 +146,7 @@ func (e *deferringHitter) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	return h
 }
 
-// A deferred request reaches ServeHTTP with its context, and is checked once. A handler of a release cannot defer.
+// A deferred request reaches ServeHTTP with its context, and is checked once.
 func TestDeferredHits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		e := &deferringHitter{}
@@ -172,10 +164,6 @@ func TestDeferredHits(t *testing.T) {
 		}
 		if got := d.exchange(t, get, get, get); strings.Count(got, "waited") != 2 || e.done.Load() != 3 {
 			t.Errorf("HTTP/1.1: %q, %d calls of Done", got, e.done.Load())
-		}
-		released := startFrontOnPipes(t, fakeHandler{}, withHandler(struct{ *deferringHitter }{e}))
-		if got := released.exchange(t, get, get); strings.Count(got, "<nil>") != 2 {
-			t.Errorf("a handler of a release: %q", got)
 		}
 	})
 }

@@ -11,7 +11,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/pathtoken"
-	"weir/proxy/optional"
 	"weir/proxy/server/front/internal/h2"
 )
 
@@ -32,7 +31,7 @@ func (f *Front) serveOwnHTTP2(ctx context.Context, srv *http.Server, c *conn, se
 	ctx = context.WithValue(ctx, http.LocalAddrContextKey, c.LocalAddr())
 	err := f.ownHTTP2.Serve(withConn(ctx, secure), h2.Config{
 		Conn: secure, Queue: c.records.queue, TLS: &state, Handler: ownHTTP2Conn{f, c},
-		HeaderTimeout: f.cfg.FirstByte, IdleTimeout: f.cfg.Idle, WriteTimeout: f.cfg.Idle,
+		HeaderTimeout: f.cfg.RequestTimeout, IdleTimeout: f.cfg.IdleTimeout, WriteTimeout: f.cfg.IdleTimeout,
 	})
 	f.log.Debug("HTTP/2 connection ended", zap.Stringer("viewer", c.remote), zap.Error(err))
 }
@@ -57,7 +56,7 @@ func (o ownHTTP2Conn) ServeStream(s *h2.Stream) {
 	})
 }
 
-// serveHit serves a request with the ready response of a [proxy.ExtendedFastHandler], and reports whether it did.
+// serveHit serves a request with the ready response of a [proxy.FastHandler], and reports whether it did.
 func (o ownHTTP2Conn) serveHit(s *h2.Stream, x *exchange) bool {
 	f := o.f
 	if f.fastHandler == nil || f.draining.Load() || s.HasBody() || !x.readStream(&s.Request) {
@@ -88,6 +87,7 @@ func (r *fastPathRequest) readStream(req *h2.Request) bool {
 		field := &req.Fields[i]
 		known, ok := lookUpHeader(field.Name)
 		if !ok {
+			r.header.custom.Add(field.Name, field.Value)
 			continue
 		}
 		if known == refererField && r.takesPathTokens {
@@ -99,7 +99,11 @@ func (r *fastPathRequest) readStream(req *h2.Request) bool {
 			r.header.add(known, joinCookies(req))
 		}
 	}
-	return r.mayBeHTTP2Hit(r.cutPathToken(req.Target))
+	target := r.cutPathToken(req.Target)
+	if r.header.class > extendedRequest || r.header.namesTwoClients() {
+		return false
+	}
+	return r.parseTarget(target) && r.path != readyPath
 }
 
 // joinCookies returns the Cookie header, which HTTP/2 lets a client split (RFC 9113 §8.2.3).
@@ -116,9 +120,9 @@ func joinCookies(req *h2.Request) string {
 // A streamHeader is the header of a request, which becomes a map only on demand.
 type streamHeader h2.Request
 
-var _ optional.HeaderCloner = (*streamHeader)(nil)
+var _ proxy.HeaderCloner = (*streamHeader)(nil)
 
-// Clone implements [optional.HeaderCloner].
+// Clone implements [proxy.HeaderCloner].
 func (h *streamHeader) Clone() http.Header { return (*h2.Request)(h).Header() }
 
 // A streamHitWriter is the hitWriter of a stream.

@@ -26,7 +26,7 @@ func TestPlaylistPassesSendBuffer(t *testing.T) {
 		}
 		defer close(filled)
 		_ = writeForever(w, 200*time.Millisecond) // it ends when the socket is full
-	}}, enableTLS, useOwnHTTP2)
+	}}, enableTLS)
 	c := requestWithWindow(t, d, clientTLS, "\x7f\xff\xff\xff")
 	proxytest.Must(t, c.Conn.(*tls.Conn).NetConn().(*net.TCPConn).SetReadBuffer(64<<10))
 	<-filled

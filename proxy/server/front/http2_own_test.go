@@ -17,22 +17,18 @@ import (
 
 // http2ServerOf returns the Options.HTTP2Server for a test.
 func http2ServerOf(t testing.TB) string {
-	if strings.HasPrefix(t.Name(), "TestOwnHTTP2Server/") {
-		return ownHTTP2Server
+	if strings.HasPrefix(t.Name(), "TestGoHTTP2Server/") {
+		return goHTTP2Server
 	}
-	return goHTTP2Server
+	return ownHTTP2Server
 }
 
-// Every test with an HTTP/2 client also passes with -https.http2-server weir.
-func TestOwnHTTP2Server(t *testing.T) {
+// Every test with an HTTP/2 client also passes with -https.http2-server go, unless it is about hits.
+func TestGoHTTP2Server(t *testing.T) {
 	for _, test := range []func(*testing.T){
 		TestEndUnblocksWrite,
 		TestHTTP2CanBeDisabled,
 		TestClientCertificates,
-		TestHTTP2Hits,
-		TestHTTP2HitIsAborted,
-		TestDrainWaitsForHTTP2Hit,
-		TestDeferredHits,
 		TestTLSRecordsAreBatched,
 		TestPanicEndsOneConnection,
 		TestHTTPS,
@@ -59,7 +55,7 @@ func TestKickEndsBlockedHTTP2Write(t *testing.T) {
 				time.AfterFunc(3*time.Second, p.Served.End)
 			}
 		}}
-		d := startFrontOnPipes(t, fakeHandler{}, enableTLS, withHandler(e), useOwnHTTP2)
+		d := startFrontOnPipes(t, fakeHandler{}, enableTLS, withHandler(e))
 		start := time.Now()
 		c := requestWithWindow(t, d, clientTLS, "\x7f\xff\xff\xff")
 		framer := http2.NewFramer(c, c.br)
@@ -84,27 +80,27 @@ func TestKickEndsBlockedHTTP2Write(t *testing.T) {
 	})
 }
 
-func useOwnHTTP2(c *Config) { c.HTTP2Server = ownHTTP2Server }
-
-// After a hand-over, a download continues, its client is sent away, and Run returns once the download has ended.
+// After a hand-over, a download continues. Once it has ended, its client gets GOAWAY, and Run returns.
 func TestHandOverSendsGoAway(t *testing.T) {
 	enableTLS, clientTLS := tlsFixture(t)
 	clientTLS.NextProtos = []string{"h2"}
 	synctest.Test(t, func(t *testing.T) {
-		d := startFrontOnPipes(t, fakeHandler{}, enableTLS, withHandler(&echoHandler{size: 5000}), useOwnHTTP2)
+		d := startFrontOnPipes(t, fakeHandler{}, enableTLS, withHandler(&echoHandler{size: 5000}))
 		c := requestWithWindow(t, d, clientTLS, "\x00\x00\x00\x00")
 		framer := http2.NewFramer(c, c.br)
 		readUntil(t, framer, http2.FrameHeaders)
 		d.HandOver()
 		d.stop()
-		readUntil(t, framer, http2.FrameGoAway)
-		if last := readUntil(t, framer, http2.FrameGoAway).(*http2.GoAwayFrame); last.LastStreamID != 1 {
-			t.Errorf("the last GOAWAY names stream %d", last.LastStreamID)
-		}
 		advanceClock(110 * time.Second) // beyond the drain timeout
 		proxytest.Must(t, framer.WriteWindowUpdate(1, 5000))
 		if data := readUntil(t, framer, http2.FrameData).(*http2.DataFrame); len(data.Data()) != 5000 {
 			t.Errorf("%d bytes", len(data.Data()))
+		}
+		if first := readUntil(t, framer, http2.FrameGoAway).(*http2.GoAwayFrame); first.LastStreamID == 1 {
+			t.Error("the first GOAWAY has preceded the end of the download")
+		}
+		if last := readUntil(t, framer, http2.FrameGoAway).(*http2.GoAwayFrame); last.LastStreamID != 1 {
+			t.Errorf("the last GOAWAY names stream %d", last.LastStreamID)
 		}
 		c.readUntilClosed()
 		<-d.done

@@ -33,12 +33,12 @@ func (f *Front) serveHTTPS(ctx context.Context, srv *http.Server, c *conn, wg *s
 	}
 	c.records = newRecordBatcher(c)
 	secure := tls.Server(c.records, c.l.tls)
-	c.SetDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the handshake reports it
+	c.SetDeadline(time.Now().Add(f.cfg.RequestTimeout)) //nolint:errcheck // the handshake reports it
 	err := secure.HandshakeContext(ctx)
 	c.SetDeadline(time.Time{}) //nolint:errcheck // the next read reports it
 
 	state := secure.ConnectionState()
-	if err == nil && state.NegotiatedProtocol == "h2" && f.cfg.HTTP2Server == ownHTTP2Server {
+	if err == nil && state.NegotiatedProtocol == "h2" && f.cfg.HTTP2Server != goHTTP2Server {
 		wg.Go(func() { f.serveOwnHTTP2(ctx, srv, c, secure) }) // without the large stack of the handshake
 		return
 	}

@@ -36,7 +36,7 @@ func TestFastPathOverTLSMatchesNetHTTP(t *testing.T) {
 			}
 		}
 		f(2, get, get, httpRequest("HEAD /a"))
-		f(3, get, get+get, httpRequest("GET /miss"), httpRequest("GET /a", "Range: bytes=0-"), get)
+		f(4, get, get+get, httpRequest("GET /miss"), httpRequest("GET /a", "Range: bytes=0-"), get)
 		f(1, get, get[:9], get[9:], get)
 		f(0, get, httpRequest("POST /a", "Content-Length: 33"), get, get)
 		f(0, get, httpRequest("GET /hijack"), get)

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"weir/proxy/optional"
+	"weir/proxy"
 	"weir/proxy/protocol/forward"
 )
 
@@ -49,7 +49,7 @@ func (c *fastPathConn) serveInline(x *exchange, u *url.URL) error {
 // headerLines is the header of a fastPathRequest, which is parsed in full only on demand.
 type headerLines string
 
-var _, _ optional.HeaderCloner = (*headerLines)(nil), http.Header(nil)
+var _, _ proxy.HeaderCloner = (*headerLines)(nil), http.Header(nil)
 
 // Clone returns the header as net/http would.
 func (l *headerLines) Clone() http.Header {

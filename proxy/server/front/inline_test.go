@@ -157,7 +157,7 @@ func TestIdleTimeoutAfterSlowInlineRequest(t *testing.T) {
 			}
 		}
 		start := time.Now()
-		if _, err := r.ReadByte(); err != io.EOF || time.Since(start) != d.cfg.Idle {
+		if _, err := r.ReadByte(); err != io.EOF || time.Since(start) != d.cfg.IdleTimeout {
 			t.Errorf("%v after %v", err, time.Since(start))
 		}
 	})
@@ -265,7 +265,7 @@ func TestStalledClientOfInlineRequest(t *testing.T) {
 			w.Write(make([]byte, 3*batchSize)) //nolint:errcheck // the connection is checked
 		}, func(t *testing.T, d *testFront, _ *client) {
 			if advanceClock(time.Second); !isKicked {
-				advanceClock(d.cfg.Idle - 2*time.Second)
+				advanceClock(d.cfg.IdleTimeout - 2*time.Second)
 				if d.connections() != 1 {
 					t.Error("the connection was closed before the timeout")
 				}

@@ -16,7 +16,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 	"weir/proxy/sys/tcp"
 )
 
@@ -28,10 +27,10 @@ type listener struct {
 	tls              *tls.Config // nil without TLS
 	gate             proxy.Admitter
 	outcomes         *outcome.Recorder // may be nil
-	priority         optional.ConnPrioritizer
+	priority         ConnPrioritizer
 	firstByteTimeout time.Duration
 	idleTimeout      time.Duration
-	proxies          Prefixes // sources trusted to send PROXY headers
+	proxies          proxyPolicy
 	pending          *pendingConns
 	unqueued         *rate.Limiter // see unqueuedBurst
 	log              *zap.Logger
@@ -61,14 +60,15 @@ func (f *Front) listen(protocol, addr string, tlsConfig *tls.Config) (*listener,
 	if addr == "" {
 		return nil, nil
 	}
+	flag := strings.TrimSuffix(protocol, "-tcp")
 	l, err := f.cfg.Estate.Listen(addr)
 	if err != nil {
 		return nil, fmt.Errorf("listen for %s on %s: %w (choose another with -%s)", protocol, addr,
-			errors.Unwrap(err), strings.TrimSuffix(protocol, "-tcp"))
+			errors.Unwrap(err), flag)
 	}
 	ln := &listener{Listener: l, protocol: protocol, tls: tlsConfig, gate: f.cfg.Gate, outcomes: f.outcomes,
-		priority: f.cfg.Priority, firstByteTimeout: f.cfg.FirstByte, unqueued: rate.NewLimiter(1, unqueuedBurst),
-		idleTimeout: f.cfg.Idle, proxies: f.cfg.ProxyProtocol, log: f.log.With(zap.String("protocol", protocol))}
+		priority: f.cfg.Priority, firstByteTimeout: f.cfg.RequestTimeout, unqueued: rate.NewLimiter(1, unqueuedBurst),
+		idleTimeout: f.cfg.IdleTimeout, proxies: f.cfg.proxyPolicy(flag), log: f.log.With(zap.String("protocol", protocol))}
 	ln.pending = newPendingConns(ln)
 	ln.register(protocol, f.cfg.Metrics)
 	return ln, nil
@@ -91,7 +91,7 @@ func (l *listener) register(protocol string, reg prometheus.Registerer) {
 	if l.tls != nil {
 		counter("weir_front_handshake_failures_total", "Failed TLS handshakes.", &l.handshakeFailures)
 	}
-	if len(l.proxies) > 0 {
+	if l.proxies.isEnabled() {
 		counter("weir_front_broken_proxy_headers_total",
 			"Connections closed because of an invalid PROXY protocol header.", &l.badProxyHeaders)
 	}
@@ -147,7 +147,7 @@ func (l *listener) status() *listenerStatus {
 
 // Accept implements [net.Listener]. It returns a *conn or [net.ErrClosed].
 func (l *listener) Accept() (net.Conn, error) {
-	if len(l.proxies) > 0 {
+	if l.proxies.isEnabled() {
 		select {
 		case c := <-l.pending.ready:
 			return c, nil
@@ -168,7 +168,7 @@ func (l *listener) Accept() (net.Conn, error) {
 
 // start starts the accept loop if the PROXY protocol is enabled. Call it before Accept.
 func (l *listener) start() {
-	if l != nil && len(l.proxies) > 0 {
+	if l != nil && l.proxies.isEnabled() {
 		l.pending.wg.Go(l.acceptLoop)
 	}
 }
@@ -181,7 +181,7 @@ func (l *listener) acceptLoop() {
 		if err != nil {
 			return
 		}
-		if l.proxies.contains(addrPort(c.RemoteAddr()).Addr()) {
+		if l.proxies.trusts(addrPort(c.RemoteAddr()).Addr()) {
 			l.pending.start(c, l.pending.readProxyHeader)
 			continue
 		}

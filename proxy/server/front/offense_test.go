@@ -74,7 +74,7 @@ func TestOffenseNamesForwardedClient(t *testing.T) {
 	t.Parallel()
 	gate := &offenseGate{Admitter: proxy.Open, by: make(chan netip.Addr, 1)}
 	d := startFront(t, fakeHandler{}, func(c *Config) {
-		c.Gate, c.Forwarded, c.ProxyProtocol = gate, prefixes(t, "127.0.0.1"), prefixes(t, "127.0.0.1")
+		c.Gate, c.TrustedProxies, c.ProxyProtocol = gate, prefixes(t, "127.0.0.1"), prefixes(t, "127.0.0.1")
 	})
 	f := func(send, want string) {
 		t.Helper()

@@ -20,7 +20,7 @@ type Options struct {
 	// DisableHTTP2 makes the HTTPS listener offer only HTTP/1.1.
 	DisableHTTP2 bool
 	// HTTP2Server selects what serves HTTP/2: net/http, or Weir's own server.
-	HTTP2Server string // go (default) or weir
+	HTTP2Server string // weir (default) or go
 	// Protocols are the listeners of other protocols; see Declare.
 	Protocols []*ProtocolListener
 	// Cert and Key name the PEM files of the certificate chain and the private key. They are reloaded when they change.
@@ -32,20 +32,23 @@ type Options struct {
 	// whether clients must present a certificate.
 	ClientCA   string
 	ClientAuth string // require (default) or optional
-	// ProxyProtocol lists the sources trusted to send a PROXY protocol header, and Forwarded those trusted to set
+	// ProxyProtocol lists the sources trusted to send a PROXY protocol header, and TrustedProxies those trusted to set
 	// X-Forwarded-For or Forwarded.
-	ProxyProtocol, Forwarded Prefixes
-	// Writers specifies, per trusted proxy, whether it sets X-Forwarded-For or Forwarded. For a trusted proxy that is
-	// not listed, either header is used. If such a proxy sends both, admission control must accept both addresses.
+	ProxyProtocol, TrustedProxies Prefixes
+	// ProxiedListeners lists further sources of PROXY protocol headers, which must send one at the listeners that are
+	// named for them, and cannot at any other.
+	ProxiedListeners []ProxiedListener
+	// Writers specifies, per trusted proxy, whether it sets X-Forwarded-For or Forwarded. For a trusted proxy
+	// that is not listed, either header is used. If such a proxy sends both, admission control must accept both addresses.
 	Writers []ForwardingProxy
-	// FirstByte is the timeout for a new connection's TLS handshake and first request.
-	FirstByte time.Duration // default 10s
-	// Idle is the timeout for an RTSP connection without traffic, an HTTP connection between requests, and a write to a
-	// stalled client. Less than 2m disconnects paused players between keep-alives.
-	Idle time.Duration // default 2m
-	// DrainNotice is how long the node fails health checks before it stops accepting, so that load balancers notice.
-	DrainNotice time.Duration // default 5s
-	// DrainTimeout is how long viewers may stay after DrainNotice. During its last tenth, the remaining ones are
+	// RequestTimeout is the timeout for a new connection's TLS handshake and first request.
+	RequestTimeout time.Duration // default 10s
+	// IdleTimeout is the timeout for an RTSP connection without traffic, an HTTP connection between requests, and a write
+	// to a stalled client. Less than 2m disconnects paused players between keep-alives.
+	IdleTimeout time.Duration // default 2m
+	// DrainDelay is how long the node fails health checks before it stops accepting, so that load balancers notice.
+	DrainDelay time.Duration // default 5s
+	// DrainTimeout is how long viewers may stay after DrainDelay. During its last tenth, the remaining ones are
 	// disconnected one by one.
 	DrainTimeout time.Duration // default 5m
 }
@@ -63,11 +66,11 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.RTSP, "rtsp", ":8554", "listen `address` for RTSP viewers. Empty disables it")
 	fs.StringVar(&o.HTTPS, "https", "", "listen `address` for HTTPS viewers, with HTTP/2. Empty disables it")
 	fs.Var((*negatedFlag)(&o.DisableHTTP2), "https.http2",
-		"offer HTTP/2 on -https. With false, viewers use HTTP/1.1, which needs less CPU, but a browser then makes "+
-			"only six requests at a time, and LL-HLS on Apple's devices needs HTTP/2")
-	fs.StringVar(&o.HTTP2Server, "https.http2-server", goHTTP2Server,
-		"which server handles HTTP/2 on -https: `go|weir`. Weir's own needs less CPU and memory per viewer than "+
-			"that of Go's standard library, but is newer")
+		"offer HTTP/2 on -https. With false, viewers use HTTP/1.1, so a browser makes only six requests at a "+
+			"time, and LL-HLS on Apple's devices needs HTTP/2")
+	fs.StringVar(&o.HTTP2Server, "https.http2-server", ownHTTP2Server,
+		"which server handles HTTP/2 on -https: `weir|go`. That of Go's standard library is a fallback, which "+
+			"needs more CPU and memory per viewer")
 	fs.StringVar(&o.RTSPS, "rtsps", "",
 		"listen `address` for RTSPS (RTSP over TLS) viewers, usually :8322. Empty disables it")
 	fs.StringVar(&o.Cert, "tls.cert", "",
@@ -87,19 +90,20 @@ func Flags(fs *flag.FlagSet) *Options {
 	fs.StringVar(&o.ClientAuth, "tls.client-auth", "require",
 		"whether viewers must present a client certificate: `require|optional`. With optional, other credentials "+
 			"are also accepted")
-	fs.Var(&o.ProxyProtocol, "front.proxy-protocol",
-		"IP `prefix` of load balancers trusted to send a PROXY protocol header (v1 or v2), such as 10.0.0.0/24; "+
-			"repeatable. These hosts can claim any client address")
-	fs.Var(trustedProxiesFlag{&o.Forwarded, &o.Writers}, "front.forwarded",
+	fs.Var(proxyProtocolFlag{&o.ProxyProtocol, &o.ProxiedListeners}, "proxy-protocol",
+		"IP `prefix` of load balancers that can name any client address in a PROXY protocol header (v1 or v2); "+
+			"repeatable. Append the listeners at which they send it, as in 10.0.0.0/24#rtsp,rtmp, because clients can "+
+			"forge it at the others")
+	fs.Var(trustedProxiesFlag{&o.TrustedProxies, &o.Writers}, "trusted-proxies",
 		"IP `prefix` of reverse proxies trusted to set X-Forwarded-For or Forwarded; repeatable. Append "+
 			"#x-forwarded-for or #forwarded to name the header that the proxy sets, because clients can forge the "+
 			"other")
-	fs.DurationVar(&o.FirstByte, "front.first-byte", 10*time.Second,
+	fs.DurationVar(&o.RequestTimeout, "request-timeout", 10*time.Second,
 		"timeout for a new connection's TLS handshake and first request")
-	fs.DurationVar(&o.Idle, "front.idle", 2*time.Minute,
+	fs.DurationVar(&o.IdleTimeout, "idle-timeout", 2*time.Minute,
 		"timeout for idle RTSP and HTTP connections, and for clients that stop reading. Less than 2m disconnects "+
 			"paused players between keep-alives")
-	fs.DurationVar(&o.DrainNotice, "drain.notice", 5*time.Second,
+	fs.DurationVar(&o.DrainDelay, "drain.delay", 5*time.Second,
 		"how long health checks fail after SIGTERM before the listeners close. Set it above the time that your "+
 			"load balancer needs to mark a node as down")
 	fs.DurationVar(&o.DrainTimeout, "drain.timeout", 5*time.Minute,
@@ -161,7 +165,7 @@ func (o *Options) Validate() error {
 	}
 	missing("-tls.cert", o.Cert)
 	missing("-tls.key", o.Key)
-	errs = append(errs, o.validateACME())
+	errs = append(errs, o.validateACME(), o.validateProxiedListeners())
 	if o.ClientCA != "" && !o.hasTLS() {
 		errs = append(errs, errors.New("-tls.client-ca: needs -https or -rtsps"))
 	}
@@ -179,9 +183,9 @@ func (o *Options) Validate() error {
 			errs = append(errs, fmt.Errorf("%s %v: must %s", name, d, want))
 		}
 	}
-	check(o.FirstByte <= 0, "-request-timeout", o.FirstByte, "be more than 0")
-	check(o.Idle <= 0, "-idle-timeout", o.Idle, "be more than 0")
-	check(o.DrainNotice < 0, "-drain.delay", o.DrainNotice, "not be negative")
+	check(o.RequestTimeout <= 0, "-request-timeout", o.RequestTimeout, "be more than 0")
+	check(o.IdleTimeout <= 0, "-idle-timeout", o.IdleTimeout, "be more than 0")
+	check(o.DrainDelay < 0, "-drain.delay", o.DrainDelay, "not be negative")
 	check(o.DrainTimeout < 0, "-drain.timeout", o.DrainTimeout, "not be negative")
 	return errors.Join(errs...)
 }
@@ -201,5 +205,5 @@ func (o *Options) httpsProtocols() []string {
 
 // Trusted returns the addresses of all trusted proxies and load balancers.
 func (o *Options) Trusted() []netip.Prefix {
-	return append(slices.Clone(o.ProxyProtocol), o.Forwarded...)
+	return append(o.Balancers(), o.TrustedProxies...)
 }

@@ -27,30 +27,31 @@ func TestFlags(t *testing.T) {
 			t.Errorf("%q: %+v, %v, want %+v", args, *o, o.Validate(), want)
 		}
 	}
-	def := Options{HTTP: ":8080", RTSP: ":8554", ClientAuth: "require", HTTP2Server: "go",
-		FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainNotice: 5 * time.Second, DrainTimeout: 5 * time.Minute}
+	def := Options{HTTP: ":8080", RTSP: ":8554", ClientAuth: "require", HTTP2Server: "weir",
+		RequestTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, DrainDelay: 5 * time.Second,
+		DrainTimeout: 5 * time.Minute}
 	f("", def)
 	f("-https.http2", def)
 	http1 := def
 	http1.DisableHTTP2 = true
 	f("-https.http2=false", http1)
-	own := def
-	own.HTTP2Server = "weir"
-	f("-https.http2-server weir", own)
-	own.HTTP2Server = "nginx"
-	if err := own.Validate(); err == nil || err.Error() != `-https.http2-server "nginx": must be go or weir` {
+	other := def
+	other.HTTP2Server = "go"
+	f("-https.http2-server go", other)
+	other.HTTP2Server = "nginx"
+	if err := other.Validate(); err == nil || err.Error() != `-https.http2-server "nginx": must be go or weir` {
 		t.Errorf("an unknown HTTP/2 server: %v", err)
 	}
-	def.HTTP, def.DrainNotice = "", 0
-	f("-http= -drain.notice 0s", def)
-	f("-http= -rtsp :1 -front.first-byte 2s -front.idle 3s -drain.notice 4s -drain.timeout 0s",
+	def.HTTP, def.DrainDelay = "", 0
+	f("-http= -drain.delay 0s", def)
+	f("-http= -rtsp :1 -request-timeout 2s -idle-timeout 3s -drain.delay 4s -drain.timeout 0s",
 		Options{
-			ClientAuth: "require", RTSP: ":1", FirstByte: 2 * time.Second, Idle: 3 * time.Second,
-			DrainNotice: 4 * time.Second, HTTP2Server: "go",
+			ClientAuth: "require", RTSP: ":1", RequestTimeout: 2 * time.Second, IdleTimeout: 3 * time.Second,
+			DrainDelay: 4 * time.Second, HTTP2Server: "weir",
 		})
-	f("-http= -rtsp= -https :1 -rtsps :2 -tls.cert a.pem -tls.key b.pem -drain.notice 0s",
-		Options{ClientAuth: "require", HTTPS: ":1", RTSPS: ":2", Cert: "a.pem", Key: "b.pem", HTTP2Server: "go",
-			FirstByte: 10 * time.Second, Idle: 2 * time.Minute, DrainTimeout: 5 * time.Minute})
+	f("-http= -rtsp= -https :1 -rtsps :2 -tls.cert a.pem -tls.key b.pem -drain.delay 0s",
+		Options{ClientAuth: "require", HTTPS: ":1", RTSPS: ":2", Cert: "a.pem", Key: "b.pem", HTTP2Server: "weir",
+			RequestTimeout: 10 * time.Second, IdleTimeout: 2 * time.Minute, DrainTimeout: 5 * time.Minute})
 }
 
 func TestFlagHelpIsShort(t *testing.T) {
@@ -77,19 +78,19 @@ func TestValidate(t *testing.T) {
 			}
 		}
 	}
-	f(Options{ClientAuth: "require", RTSP: ":1", FirstByte: 1, Idle: 1}, "<nil>")
-	f(Options{HTTP: ":1", FirstByte: 1, Idle: 1}, "<nil>")
-	f(Options{ClientAuth: "require", HTTPS: ":1", Cert: "a", Key: "b", FirstByte: 1, Idle: 1}, "<nil>")
-	f(Options{RTSPS: ":1", Cert: "a", Key: "b", FirstByte: 1, Idle: 1}, "<nil>")
-	f(Options{RTSPS: ":1", Cert: "a", FirstByte: 1, Idle: 1}, "-tls.key is empty: -https and -rtsps need it")
+	f(Options{ClientAuth: "require", RTSP: ":1", RequestTimeout: 1, IdleTimeout: 1}, "<nil>")
+	f(Options{HTTP: ":1", RequestTimeout: 1, IdleTimeout: 1}, "<nil>")
+	f(Options{ClientAuth: "require", HTTPS: ":1", Cert: "a", Key: "b", RequestTimeout: 1, IdleTimeout: 1}, "<nil>")
+	f(Options{RTSPS: ":1", Cert: "a", Key: "b", RequestTimeout: 1, IdleTimeout: 1}, "<nil>")
+	f(Options{RTSPS: ":1", Cert: "a", RequestTimeout: 1, IdleTimeout: 1}, "-tls.key is empty: -https and -rtsps need it")
 	f(Options{ClientAuth: "require", HTTPS: ":1"}, strings.Join([]string{
 		"-tls.cert is empty: -https and -rtsps need it",
 		"-tls.key is empty: -https and -rtsps need it",
 		"-request-timeout 0s: must be more than 0",
 		"-idle-timeout 0s: must be more than 0",
 	}, "\n"))
-	f(Options{FirstByte: 1, Idle: 1}, "-http, -rtsp, -https and -rtsps are all empty: set at least one")
-	f(Options{FirstByte: -1, DrainNotice: -2, DrainTimeout: -3 * time.Second}, strings.Join([]string{
+	f(Options{RequestTimeout: 1, IdleTimeout: 1}, "-http, -rtsp, -https and -rtsps are all empty: set at least one")
+	f(Options{RequestTimeout: -1, DrainDelay: -2, DrainTimeout: -3 * time.Second}, strings.Join([]string{
 		"-http, -rtsp, -https and -rtsps are all empty: set at least one",
 		"-request-timeout -1ns: must be more than 0",
 		"-idle-timeout 0s: must be more than 0",

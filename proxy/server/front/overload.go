@@ -16,6 +16,19 @@ const maxRefusedConns = 64
 // then cannot lock out an encoder with a new address at another.
 const unqueuedBurst = 4
 
+// A ConnPrioritizer is admission control that puts the connections of playing viewers, encoders and health checks
+// before those of newcomers.
+type ConnPrioritizer interface {
+	// AcceptTLS is proxy.Admitter's Accept for a connection that needs the memory of TLS.
+	AcceptTLS(netip.Addr) (leave func(), err error)
+	// AwaitHandshake waits until there is CPU for the handshake of a connection, or returns a refusal.
+	AwaitHandshake(context.Context, netip.Addr) error
+	// HasViewer reports whether an address has an admitted viewer.
+	HasViewer(netip.Addr) bool
+	// NoteHealthCheck records that an address has sent a health check.
+	NoteHealthCheck(netip.Addr)
+}
+
 // equalPriority is the default of Config.Priority.
 type equalPriority struct{ proxy.Admitter }
 
@@ -24,8 +37,8 @@ func (equalPriority) AwaitHandshake(context.Context, netip.Addr) error { return 
 func (equalPriority) HasViewer(netip.Addr) bool                        { return true }
 func (equalPriority) NoteHealthCheck(netip.Addr)                       {}
 
-// awaitHandshake waits until the edge can afford the TLS, RTSP or RTMP handshake of c. After an error, the caller closes
-// c without a response, which would cost that handshake.
+// awaitHandshake waits until the edge can afford the TLS, RTSP or RTMP handshake of c. After an error, the caller
+// closes c without a response, which would cost that handshake.
 func (f *Front) awaitHandshake(ctx context.Context, c *conn) error {
 	if f.isPeerConn(c) || c.l.unqueued.Allow() {
 		return nil
@@ -74,7 +87,7 @@ func (p keepAlivePolicy) refuse(r *proxy.Refusal, h http.Header) {
 // isShared reports whether the connection also carries the requests of admitted viewers.
 func (p keepAlivePolicy) isShared() bool {
 	client := addrPort(p.c.remote).Addr()
-	isProxy := p.f.isPeerConn(p.c) || p.f.cfg.Forwarded.contains(client)
+	isProxy := p.f.isPeerConn(p.c) || p.f.cfg.TrustedProxies.contains(client)
 	return isProxy || p.c.hasServed.Load() && p.f.cfg.Priority.HasViewer(client)
 }
 

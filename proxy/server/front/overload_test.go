@@ -76,7 +76,7 @@ func TestRefusedConnectionsHaveABudget(t *testing.T) {
 
 func TestTrustedProxyKeepsRefusedConnections(t *testing.T) {
 	d := startFront(t, fakeHandler{http: refuseByPath}, func(c *Config) {
-		c.Forwarded = Prefixes{netip.MustParsePrefix("127.0.0.0/8")}
+		c.TrustedProxies = Prefixes{netip.MustParsePrefix("127.0.0.0/8")}
 	})
 	for n := range maxRefusedConns + 1 {
 		if d.client(t, d.dialHTTP).isClosedAfter("/full") {

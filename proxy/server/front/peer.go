@@ -17,8 +17,9 @@ func (f *Front) peerListener(protocol string, l net.Listener) *listener {
 		return nil
 	}
 	ln := &listener{
-		Listener: l, protocol: protocol, gate: proxy.Open, firstByteTimeout: f.cfg.FirstByte, idleTimeout: f.cfg.Idle,
-		log: f.log.With(zap.String("protocol", protocol)),
+		Listener: l, protocol: protocol, gate: proxy.Open, firstByteTimeout: f.cfg.RequestTimeout,
+		idleTimeout: f.cfg.IdleTimeout,
+		log:         f.log.With(zap.String("protocol", protocol)),
 	}
 	ln.register(protocol, f.cfg.Metrics)
 	return ln

@@ -18,6 +18,7 @@ const (
 	needsSite                                  // see restoreSite
 	needsIcecastPage                           // it may be a page of Icecast, whose URLs are rewritten
 	needsPublicURLs                            // see publicURLEditor
+	needsFallback                              // see serveWithFallback
 
 	// fastNeeds are those that the fast path can meet. It leaves all others to ServeHTTP.
 	fastNeeds = needsPublicURLs
@@ -45,6 +46,9 @@ func (x *exchange) plan(path, raw string) (n responseNeeds) {
 	}
 	if v.Forwarded.Prefix != "" || v.PathToken != "" || hasTokenInURL(v) {
 		n |= needsPublicURLs
+	}
+	if x.fallback != "" {
+		n |= needsFallback
 	}
 	return n
 }

@@ -81,15 +81,18 @@ func (p *pendingConns) close() {
 	p.wg.Wait()
 }
 
-// readProxyHeader reads c's optional PROXY protocol header and passes c to Accept under the client address that it
-// names. A malformed header closes c.
+// readProxyHeader reads c's PROXY protocol header and passes c to Accept under the client address that it names. A
+// malformed header closes c, as does the lack of a required one.
 func (p *pendingConns) readProxyHeader(c net.Conn) {
 	l := p.l
 	c.SetReadDeadline(time.Now().Add(l.firstByteTimeout)) //nolint:errcheck // the read reports it
 	br := bufio.NewReader(c)
 	h, err := proxyproto.Read(br)
-	if err != nil && !errors.Is(err, proxyproto.ErrNoProxyProtocol) {
-		l.dropBadProxyHeader(c, br.Buffered() == 0 && errors.Is(err, os.ErrDeadlineExceeded), err)
+	isOptional := !l.proxies.required.contains(addrPort(c.RemoteAddr()).Addr())
+	isMissing := errors.Is(err, proxyproto.ErrNoProxyProtocol)
+	if err != nil && (!isMissing || !isOptional) {
+		isSilent := br.Buffered() == 0 && (isMissing || errors.Is(err, os.ErrDeadlineExceeded))
+		l.dropBadProxyHeader(c, isSilent, err)
 		return
 	}
 	c.SetReadDeadline(time.Time{}) //nolint:errcheck // the next read reports it
@@ -126,7 +129,7 @@ func reportsTLS(h *proxyproto.Header) bool {
 }
 
 // dropBadProxyHeader closes a connection whose PROXY header could not be read. It is counted as malformed unless it
-// timed out without sending anything.
+// has sent nothing, like a TCP health check.
 func (l *listener) dropBadProxyHeader(c net.Conn, silent bool, err error) {
 	defer c.Close()
 	if !silent {

@@ -122,6 +122,41 @@ func TestPROXYRefused(t *testing.T) {
 	}
 }
 
+func TestPROXYAtNamedListeners(t *testing.T) {
+	t.Parallel()
+	l, got := addrRecorder()
+	const header = "PROXY TCP4 192.0.2.9 10.0.0.1 4711 80\r\n"
+	start := func(value string) func(*Config) {
+		return func(c *Config) {
+			proxytest.Must(t, proxyProtocolFlag{&c.ProxyProtocol, &c.ProxiedListeners}.Set(value))
+		}
+	}
+	want := func(client string) {
+		t.Helper()
+		if a := (<-got).Addr().String(); a != client {
+			t.Errorf("the client is %s, want %s", a, client)
+		}
+	}
+	d := startFront(t, l, start("127.0.0.1#rtsps,rtsp 127.0.0.0/8"))
+	if status := d.sendRTSP(t, describe).readUntilClosed(); status != "" {
+		t.Errorf("RTSP without a header: %q", status)
+	}
+	if res, _ := d.sendHTTP(t, header+get).readHTTP(); res.StatusCode != 400 {
+		t.Errorf("HTTP with a header: %d", res.StatusCode)
+	}
+	d.sendRTSP(t, header+describe)
+	want("192.0.2.9")
+	d.sendHTTP(t, get)
+	want("127.0.0.1")
+	startFront(t, l, start("192.0.2.7#rtsp")).sendRTSP(t, describe)
+	want("127.0.0.1")
+
+	o := Options{ProxiedListeners: []ProxiedListener{{Name: "rtps"}}}
+	if err := o.Validate(); !strings.Contains(err.Error(), "must be among http, https, rtsp, rtsps") {
+		t.Errorf("a misspelled listener: %v", err)
+	}
+}
+
 // A load balancer that sends nothing delays no other connection, and times out.
 func TestSlowPROXY(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -209,11 +244,11 @@ func TestConflictingForwardedHeaders(t *testing.T) {
 	f(mine, "Forwarded: for=unknown\r\nX-Forwarded-For: 192.0.2.9\r\n", none)
 }
 
-// withForwarded sets -front.forwarded.
+// withForwarded sets -trusted-proxies.
 func withForwarded(t *testing.T, s string) func(*Config) {
 	t.Helper()
 	return func(c *Config) {
-		if err := (trustedProxiesFlag{&c.Forwarded, &c.Writers}).Set(s); err != nil {
+		if err := (trustedProxiesFlag{&c.TrustedProxies, &c.Writers}).Set(s); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -228,7 +263,7 @@ func TestFastPathForwarded(t *testing.T) {
 			l := fakeHandler{t: t, http: func(http.ResponseWriter, *http.Request) {}}
 			hit := func(p *proxy.FastRequest) *proxy.FastResponse { got <- p.Viewer.Addr.Addr().String(); return nil }
 			d := startFrontOnPipes(t, l, func(c *Config) {
-				c.Forwarded, c.Handler = prefixes(t, trusted), hitterFunc{l, hit}
+				c.TrustedProxies, c.Handler = prefixes(t, trusted), hitterFunc{l, hit}
 			})
 			c := d.sendHTTP(t, get)
 			c.readHTTP()
@@ -379,21 +414,21 @@ func TestPrefixes(t *testing.T) {
 		}
 	}
 	f("", "")
-	f("-front.proxy-protocol 10.0.0.5 -front.proxy-protocol 10.1.2.3/16,::1 -front.forwarded 2001:db8::1/32",
+	f("-proxy-protocol 10.0.0.5 -proxy-protocol 10.1.2.3/16,::1 -trusted-proxies 2001:db8::1/32",
 		"10.0.0.5/32,10.1.0.0/16,::1/128,2001:db8::/32")
-	f("-front.forwarded ::ffff:10.0.0.5", "10.0.0.5/32") // unmapped, like client addresses
-	f("-front.forwarded ::ffff:10.0.0.0/104", "10.0.0.0/8")
-	f("-front.forwarded 10.0.0.5#forwarded,10.0.0.6 -front.forwarded 10.1.0.0/16#x-forwarded-for",
+	f("-trusted-proxies ::ffff:10.0.0.5", "10.0.0.5/32") // unmapped, like client addresses
+	f("-trusted-proxies ::ffff:10.0.0.0/104", "10.0.0.0/8")
+	f("-trusted-proxies 10.0.0.5#forwarded,10.0.0.6 -trusted-proxies 10.1.0.0/16#x-forwarded-for",
 		"10.0.0.5/32,10.0.0.6/32,10.1.0.0/16")
-	f("-front.forwarded 10.0.0.5#x-real-ip",
-		`invalid value "10.0.0.5#x-real-ip" for flag -front.forwarded: `+
+	f("-trusted-proxies 10.0.0.5#x-real-ip",
+		`invalid value "10.0.0.5#x-real-ip" for flag -trusted-proxies: `+
 			`"10.0.0.5#x-real-ip": the header after # must be forwarded or x-forwarded-for`)
-	f("-front.forwarded #forwarded",
-		`invalid value "#forwarded" for flag -front.forwarded: "#forwarded" has no address before #`)
-	f("-front.forwarded here",
-		`invalid value "here" for flag -front.forwarded: "here" is neither an address nor a prefix like 10.0.0.0/8`)
-	f("-front.proxy-protocol 10.0.0.0/33",
-		`invalid value "10.0.0.0/33" for flag -front.proxy-protocol: `+
+	f("-trusted-proxies #forwarded",
+		`invalid value "#forwarded" for flag -trusted-proxies: "#forwarded" has no address before #`)
+	f("-trusted-proxies here",
+		`invalid value "here" for flag -trusted-proxies: "here" is neither an address nor a prefix like 10.0.0.0/8`)
+	f("-proxy-protocol 10.0.0.0/33",
+		`invalid value "10.0.0.0/33" for flag -proxy-protocol: `+
 			`"10.0.0.0/33" is neither an address nor a prefix like 10.0.0.0/8`)
 }
 
@@ -405,7 +440,7 @@ func FuzzForwarded(f *testing.F) {
 	f.Add("", "", "for=\"192.0.2.9", "for=198.51.100.1")
 	f.Add(",", "10.0.0.1", "for=unknown", "for=_x")
 	f.Add("fe80::1%eth0", "::ffff:10.0.0.1", ";;=", "for")
-	d := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("10.0.0.0/8")}}}}
+	d := &Front{cfg: Config{Options: Options{TrustedProxies: Prefixes{netip.MustParsePrefix("10.0.0.0/8")}}}}
 	proxy := netip.MustParseAddrPort("10.0.0.1:5000")
 	f.Fuzz(func(t *testing.T, x1, x2, f1, f2 string) {
 		headers := http.Header{"X-Forwarded-For": {x1, x2}, "Forwarded": {f1, f2}}

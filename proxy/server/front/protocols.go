@@ -153,7 +153,7 @@ func (f *Front) serveConn(ctx context.Context, p protocolPort, c *conn) {
 	if f.awaitHandshake(ctx, c) != nil {
 		return
 	}
-	deadline := time.Now().Add(f.cfg.FirstByte)
+	deadline := time.Now().Add(f.cfg.RequestTimeout)
 	stream, err := c.handshake(ctx, deadline)
 	if err != nil || stream.SetDeadline(deadline) != nil {
 		return

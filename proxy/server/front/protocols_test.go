@@ -57,7 +57,7 @@ func TestProtocolConnectionsTimeOutAndDrain(t *testing.T) {
 		d.start(t)
 		began, silent, viewer := time.Now(), d.client(t, dial), d.client(t, dial)
 		viewer.send("x")
-		if silent.readUntilClosed(); time.Since(began) != d.cfg.FirstByte {
+		if silent.readUntilClosed(); time.Since(began) != d.cfg.RequestTimeout {
 			t.Errorf("a silent client was closed after %v, want the request timeout", time.Since(began))
 		}
 		began = time.Now()

@@ -21,7 +21,7 @@ func (f *Front) viewerAt(remote netip.AddrPort, h http.Header) *proxy.Viewer {
 
 // publicURL returns the public URL of "/a b" for a request from remote to an edge that trusts 10.0.0.5.
 func publicURL(remote string, h http.Header) *url.URL {
-	f := &Front{cfg: Config{Options: Options{Forwarded: Prefixes{netip.MustParsePrefix("10.0.0.5/32")}}}}
+	f := &Front{cfg: Config{Options: Options{TrustedProxies: Prefixes{netip.MustParsePrefix("10.0.0.5/32")}}}}
 	r := &http.Request{Host: "edge", Header: h}
 	v := f.viewerAt(netip.MustParseAddrPort(remote+":1"), h)
 	return proxy.PublicURL(r.WithContext(proxy.WithViewer(r.Context(), v)), "/a b")

@@ -10,14 +10,8 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 	"weir/proxy/proxytest"
 )
-
-type listingAdmitter struct {
-	*proxytest.FakeAdmitter
-	proxy.PathAuthorizer
-}
 
 // Each request gets one record, which says on which side a response has ended.
 func TestRequestsAreRecorded(t *testing.T) {
@@ -30,7 +24,7 @@ func TestRequestsAreRecorded(t *testing.T) {
 				got += fmt.Sprintf("%d %d %s", r.Status, r.Bytes, r.Reason)
 			}})
 			d := startFrontOnPipes(t, fakeHandler{http: h}, func(c *Config) {
-				c.Gate = recorder.Gate(listingAdmitter{FakeAdmitter: &proxytest.FakeAdmitter{}})
+				c.Gate, c.Recorder = recorder.Gate(&proxytest.FakeAdmitter{}), recorder
 			})
 			c, err := d.dialHTTP()
 			proxytest.Must(t, err)
@@ -58,7 +52,7 @@ func TestRequestsAreRecorded(t *testing.T) {
 		return func(w http.ResponseWriter, r *http.Request) { first(w, r); second(w, r) }
 	}
 	cut := func(w http.ResponseWriter, _ *http.Request) {
-		w.(optional.RefusalRecorder[*proxy.Refusal]).RecordRefusal(&proxy.Refusal{Reason: proxy.Full})
+		w.(proxy.RefusalRecorder).RecordRefusal(&proxy.Refusal{Reason: proxy.Full})
 		panic(http.ErrAbortHandler)
 	}
 	const short, long = time.Second, 3 * time.Second

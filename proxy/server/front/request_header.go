@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"weir/proxy/monitor/outcome"
+	"weir/proxy/traffic/httprule"
 )
 
 // A requestClass says which part of the server can serve a request. Each class rules out those before it.
@@ -13,7 +14,7 @@ type requestClass uint8
 
 const (
 	plainRequest    requestClass = iota // any proxy.FastHandler
-	extendedRequest                     // a proxy.ExtendedFastHandler
+	extendedRequest                     // the same, with proxy.FastRequest.IsExtended
 	handlerRequest                      // ServeHTTP, also inline
 	netHTTPRequest                      // ServeHTTP, after net/http has parsed it
 )
@@ -132,13 +133,20 @@ type requestHeader struct {
 	values [keptFields]string
 	seen   headerSet
 	class  requestClass
+	custom httprule.CustomHeaders
 }
 
 // read adds a header that net/http has parsed. It joins repeated fields.
 func (h *requestHeader) read(fields http.Header) {
 	for name, values := range fields {
 		field, ok := lookUpHeader(name)
-		if !ok || len(values) == 0 {
+		if !ok {
+			for _, value := range values {
+				h.custom.Add(name, value)
+			}
+			continue
+		}
+		if len(values) == 0 {
 			continue
 		}
 		h.add(field, values[0])

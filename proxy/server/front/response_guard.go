@@ -12,7 +12,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 )
 
 // A responseGuard is the ResponseWriter below every handler. It follows the response, so that the front can abort one
@@ -87,9 +86,9 @@ func (w *responseGuard) finishHeader(code int, h http.Header) {
 	w.isAbandoned = code >= http.StatusInternalServerError && w.outcome.Refusal != nil && w.ctx.Err() != nil
 }
 
-var _ optional.RefusalRecorder[*proxy.Refusal] = (*responseGuard)(nil)
+var _ proxy.RefusalRecorder = (*responseGuard)(nil)
 
-// RecordRefusal implements [optional.RefusalRecorder].
+// RecordRefusal implements [proxy.RefusalRecorder].
 func (w *responseGuard) RecordRefusal(r *proxy.Refusal) {
 	if w.status == 0 {
 		w.outcome.Refusal = r

@@ -18,7 +18,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/wire"
-	"weir/proxy/optional"
 )
 
 // acceptRTSP serves each connection of l, if it is enabled, on its own goroutine.
@@ -43,24 +42,22 @@ func (f *Front) acceptRTSP(ctx context.Context, l *listener) {
 func (f *Front) serveRTSP(ctx context.Context, cancel context.CancelFunc, c *conn, tunnel func() net.Conn) {
 	defer proxy.Recover(f.log, proxy.ScopeRTSP, nil)
 	defer f.closeRTSP(c, cancel)
-	for rc := f.admitRTSP(ctx, c, tunnel); rc != nil; rc = f.readmitRTSP(ctx, c, rc) {
+	for rc := f.admitRTSP(ctx, c, tunnel); rc != nil; rc = replayRTSP(rc) {
 		f.cfg.Handler.ServeRTSP(proxy.WithStopper(ctx, &abortableRequest{cancel: cancel}), rc)
 	}
 }
 
-// readmitRTSP is admitRTSP after the handler has returned. It returns nil unless that has released the connection.
-func (f *Front) readmitRTSP(ctx context.Context, c *conn, rc *proxy.RTSPConn) *proxy.RTSPConn {
+// replayRTSP is called after the handler has returned. It returns nil unless that has called Replay.
+func replayRTSP(rc *proxy.RTSPConn) *proxy.RTSPConn {
 	old, ok := rc.Conn.(*rtspConn)
 	if !ok || !old.isReleased.Load() || old.SetWriteDeadline(time.Time{}) != nil {
 		return nil
 	}
-	if first := old.nextFirst; first != nil {
-		first.Raw = first.Append(nil)
-		next := &rtspConn{Conn: old.Conn, socket: c, idleTimeout: old.idleTimeout}
-		next.replay = slices.Concat(first.Raw, old.replay)
-		return proxy.NewRTSPConn(next, first, rc.Viewer, c.TCP(), c.Sent)
-	}
-	return f.admitRTSP(ctx, c, func() net.Conn { return old.Conn })
+	first := old.nextFirst
+	first.Raw = first.Append(nil)
+	next := &rtspConn{Conn: old.Conn, socket: old.socket, idleTimeout: old.idleTimeout}
+	next.replay = slices.Concat(first.Raw, old.replay)
+	return next.forHandler(first, rc.Viewer)
 }
 
 func (f *Front) closeRTSP(c *conn, cancel context.CancelFunc) {
@@ -83,7 +80,7 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 	if tunnel == nil && f.awaitHandshake(ctx, c) != nil {
 		return nil
 	}
-	deadline := time.Now().Add(f.cfg.FirstByte)
+	deadline := time.Now().Add(f.cfg.RequestTimeout)
 	var stream net.Conn
 	if tunnel != nil {
 		stream = tunnel()
@@ -93,14 +90,14 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 	if stream == nil {
 		return nil
 	}
-	rc := &rtspConn{Conn: stream, socket: c, idleTimeout: f.cfg.Idle}
+	rc := &rtspConn{Conn: stream, socket: c, idleTimeout: f.cfg.IdleTimeout}
 	for range maxRefusals {
 		first, err := f.readFirst(ctx, rc, deadline)
 		if h := (*rtspTunnelHalf)(nil); errors.As(err, &h) && c.tunnel == nil {
 			if stream = f.joinTunnel(c, stream, h); stream == nil {
 				return nil
 			}
-			rc.Conn, deadline = stream, time.Now().Add(f.cfg.FirstByte)
+			rc.Conn, deadline = stream, time.Now().Add(f.cfg.RequestTimeout)
 			continue
 		}
 		if err != nil {
@@ -108,7 +105,7 @@ func (f *Front) admitRTSP(ctx context.Context, c *conn, tunnel func() net.Conn) 
 		}
 		v, err := f.checkRTSP(ctx, c, first)
 		if err == nil {
-			return proxy.NewRTSPConn(rc, first, v, c.TCP(), c.Sent)
+			return rc.forHandler(first, v)
 		}
 		f.outcomes.Refuse(v, first.Method, err)
 		refusal := proxy.Refused(err)
@@ -237,7 +234,7 @@ func (f *Front) firstRequest(c *rtspConn, deadline time.Time) (*wire.Request, er
 		case !f.handedOver.Load():
 			deadline = time.Time{} // only the idle timeout applies from here on
 		case deadline.IsZero(): // after an upgrade, a health check must not keep this process alive
-			deadline = time.Now().Add(f.cfg.FirstByte)
+			deadline = time.Now().Add(f.cfg.RequestTimeout)
 		}
 		c.SetReadDeadline(deadline) //nolint:errcheck // the next read reports it
 	}
@@ -280,7 +277,7 @@ func (f *Front) optionsResponse(req *wire.Request, c *conn) *wire.Response {
 // fail the handler's later writes.
 func (f *Front) writeResponse(c net.Conn, res *wire.Response) error {
 	res.Header.Add("Server", "Weir")
-	if err := c.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)); err != nil {
+	if err := c.SetWriteDeadline(time.Now().Add(f.cfg.RequestTimeout)); err != nil {
 		return err
 	}
 	if _, err := c.Write(res.Append(nil)); err != nil {
@@ -304,17 +301,17 @@ type rtspConn struct {
 	readDeadline time.Time  // set by the handler; zero for none
 }
 
-var _ optional.Releaser = (*rtspConn)(nil)
-
-// Release implements optional.Releaser.
-func (c *rtspConn) Release() { c.isReleased.Store(true) }
-
-var _ optional.Replayer = (*rtspConn)(nil)
-
-// Replay implements optional.Replayer.
+// Replay implements proxy.Replayer.
 func (c *rtspConn) Replay(first *wire.Request) {
 	c.nextFirst = first
-	c.Release()
+	c.isReleased.Store(true)
+}
+
+// forHandler returns c as the connection of v.
+func (c *rtspConn) forHandler(first *wire.Request, v *proxy.Viewer) *proxy.RTSPConn {
+	rc := proxy.NewRTSPConn(c, first, v, c.socket.TCP(), c.socket.Sent)
+	rc.Replayer = c
+	return rc
 }
 
 // Close implements [net.Conn].

@@ -33,7 +33,7 @@ func TestOptionsBypassesGateAndHandler(t *testing.T) {
 
 func TestOptionsWhileDraining(t *testing.T) {
 	t.Parallel()
-	d := startFront(t, fakeHandler{}, func(c *Config) { c.DrainNotice = 4500 * time.Millisecond })
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.DrainDelay = 4500 * time.Millisecond })
 	c := d.sendRTSP(t, options)
 	if res := c.readRTSP(); res.Code != 200 || d.Ready() != nil {
 		t.Errorf("before: %d, ready %v", res.Code, d.Ready())

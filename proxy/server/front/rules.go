@@ -12,7 +12,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/pathtoken"
 	"weir/proxy/monitor/outcome"
-	"weir/proxy/optional"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/traffic/httprule"
 )
@@ -27,9 +26,9 @@ type refusalWriter struct {
 	outcome *outcome.Record
 }
 
-var _ optional.RefusalRecorder[*proxy.Refusal] = refusalWriter{}
+var _ proxy.RefusalRecorder = refusalWriter{}
 
-// RecordRefusal implements [optional.RefusalRecorder].
+// RecordRefusal implements [proxy.RefusalRecorder].
 func (w refusalWriter) RecordRefusal(r *proxy.Refusal) { w.outcome.Refusal = r }
 
 // WriteHeader implements [http.ResponseWriter].

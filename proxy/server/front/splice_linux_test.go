@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/protocol/forward"
 	"weir/proxy/proxytest"
 	"weir/proxy/sys/tcp"
@@ -43,7 +44,7 @@ func newSocketUpstream(t *testing.T, body []byte) *socketUpstream {
 	return &socketUpstream{TCPConn: edge.(*net.TCPConn), size: len(body)}
 }
 
-func (u *socketUpstream) RoundTrip(*http.Request) (*http.Response, error) {
+func (u *socketUpstream) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
 	header := http.Header{"Content-Length": {strconv.Itoa(u.size)}}
 	return &http.Response{StatusCode: http.StatusOK, Header: header, ContentLength: int64(u.size), Body: u}, nil
 }

@@ -73,7 +73,7 @@ func (f *Front) joinTunnel(c *conn, stream net.Conn, h *rtspTunnelHalf) net.Conn
 		c.inTunnel = f.tunnels.Join(remote, h.cookie, stream, body) == nil
 		return nil
 	}
-	stream.SetWriteDeadline(time.Now().Add(f.cfg.FirstByte)) //nolint:errcheck // the write reports it
+	stream.SetWriteDeadline(time.Now().Add(f.cfg.RequestTimeout)) //nolint:errcheck // the write reports it
 	t, err := f.tunnels.Open(remote, h.cookie, stream)
 	if err != nil { // the cookie is in use
 		stream.Write(httpRefusal(&proxy.Refusal{Reason: proxy.WrongState}, nil)) //nolint:errcheck // closing anyway

@@ -129,7 +129,7 @@ func TestDefaultWriteTimeoutWithSendfile(t *testing.T) {
 	d := startFront(t, fakeHandler{http: func(w http.ResponseWriter, r *http.Request) {
 		defer close(ended)
 		http.ServeFile(w, r, name)
-	}}, func(c *Config) { c.Idle = 100 * time.Millisecond })
+	}}, func(c *Config) { c.IdleTimeout = 100 * time.Millisecond })
 	d.sendHTTP(t, get)
 	if sleepUnless(proxytest.Timeout, ended) {
 		t.Error("the handler still writes to a client that reads nothing")

@@ -1,5 +1,5 @@
-// Package host has what depends on the machine and its operating system: memory budgets, the limit of file descriptors,
-// and file names.
+// Package host has what depends on the machine and its operating system: control groups, memory budgets, disk space,
+// the limit of file descriptors, and file names.
 package host
 
 import "sync"

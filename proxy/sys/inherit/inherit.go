@@ -12,6 +12,7 @@
 package inherit
 
 import (
+	"bufio"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -29,7 +30,7 @@ const envVar = "WEIR_INHERITS"
 // The file descriptors that the new process of an upgrade inherits. They are numbered from 3, after standard error.
 const (
 	fdToParent       = 3 + iota // carries readyMessage or an error text
-	fdFromParent                // carries a handoffMessage; EOF means released
+	fdFromParent                // carries a handoffMessage, and then cacheReleasedMessage; EOF means released
 	fdFirstInherited            // the files of handoffMessage.Names, in order
 )
 
@@ -46,6 +47,8 @@ type State struct {
 	toParent *os.File // nil if this process is not a successor
 	released chan struct{}
 
+	cacheReleased chan struct{}
+
 	mu        sync.Mutex
 	unclaimed map[string][]*os.File // inherited, but not requested yet
 	owned     []inheritableFile     // in the order of their requests
@@ -60,7 +63,9 @@ type inheritableFile struct {
 // Claim returns what this process has inherited. Call it once, before anything reads the environment.
 func Claim() (*State, error) {
 	state := &State{released: make(chan struct{}), unclaimed: map[string][]*os.File{}}
+	state.cacheReleased = make(chan struct{})
 	if os.Getenv(envVar) == "" {
+		close(state.cacheReleased)
 		close(state.released)
 		return state, nil
 	}
@@ -79,8 +84,13 @@ func Claim() (*State, error) {
 	return state, nil
 }
 
-// awaitRelease closes the released channel when the old process calls Release or exits.
+// cacheReleasedMessage is the byte that ReleaseCache sends. Older releases neither send it nor look for it.
+const cacheReleasedMessage = 'c'
+
+// awaitRelease closes the channels of CacheReleased and Released as the old process releases its resources, or exits.
 func (s *State) awaitRelease(down *os.File) {
+	bufio.NewReader(down).ReadBytes(cacheReleasedMessage) // EOF releases the cache too
+	close(s.cacheReleased)
 	io.Copy(io.Discard, down) //nolint:errcheck // only EOF matters
 	down.Close()              //nolint:errcheck // read-only
 	close(s.released)
@@ -95,6 +105,14 @@ func (s *State) Released() <-chan struct{} {
 		return closedChan
 	}
 	return s.released
+}
+
+// CacheReleased is like [State.Released] for the directory of the disk cache, which the old process may give up sooner.
+func (s *State) CacheReleased() <-chan struct{} {
+	if s == nil {
+		return closedChan
+	}
+	return s.cacheReleased
 }
 
 var closedChan = func() chan struct{} { c := make(chan struct{}); close(c); return c }()

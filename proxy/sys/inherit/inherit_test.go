@@ -54,6 +54,7 @@ func runSuccessor(state *inherit.State, err error) {
 	}
 	c, err := l.Accept()
 	if err == nil {
+		<-state.CacheReleased()
 		select {
 		case <-state.Released():
 			note = "too soon"
@@ -66,8 +67,8 @@ func runSuccessor(state *inherit.State, err error) {
 	}
 }
 
-// A successor shares the listener with the old process, and is notified of Release. One that fails reports why, and
-// leaves the old process serving.
+// A successor shares the listener with the old process, and is notified of ReleaseCache and of Release. One that fails
+// reports why, and leaves the old process serving.
 func TestSuccessor(t *testing.T) {
 	state, err := inherit.Claim()
 	proxytest.Must(t, err)
@@ -103,6 +104,7 @@ func TestSuccessor(t *testing.T) {
 	c, err := net.Dial("tcp", l.Addr().String())
 	proxytest.Must(t, err)
 	defer c.Close()
+	h.ReleaseCache()
 	first := make([]byte, 1)
 	_, err = io.ReadFull(c, first)
 	proxytest.Must(t, err)

@@ -92,6 +92,12 @@ func (s *Successor) waitReady(t handoffMessage, fromChild *os.File) error {
 
 var errExitedEarly = errors.New("the new process exited before it was ready; see its log")
 
+// ReleaseCache signals the new process that this one no longer writes to the disk cache. Requests wait for that, so it
+// need not wait for the other resources.
+func (s *Successor) ReleaseCache() {
+	s.toChild.Write([]byte{cacheReleasedMessage}) // fails only if the new process has exited
+}
+
 // Release signals the new process that this one has given up its exclusive resources. It may be called more than once.
 func (s *Successor) Release() { s.toChild.Close() } //nolint:errcheck // closing is the signal
 

@@ -1,4 +1,5 @@
-// Package durable changes files so that the change survives a power loss once the call has returned.
+// Package osfile has the operations on files that package os lacks: changes that survive a power loss once the call
+// has returned, locks on directories, and opening only what viewers may read.
 package osfile
 
 import (

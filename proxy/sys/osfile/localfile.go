@@ -30,8 +30,8 @@ func IsHidden(name string) bool {
 // volumeVersion matches the folder to which Kubernetes links the files of a ConfigMap.
 var volumeVersion = regexp.MustCompile(`^\.\.\d[\d_.]*/`)
 
-// OpenPublic opens a directory, or a regular file whose name the caller accepts. It returns fs.ErrNotExist for anything else,
-// and for what is hidden or outside the folder. These rules apply to the target of a symbolic link too.
+// OpenPublic opens a directory, or a regular file whose name the caller accepts. It returns fs.ErrNotExist for anything
+// else, and for what is hidden, withheld or outside the folder. These rules apply to the target of a symbolic link too.
 //
 // The folder is opened for each call, so it can be replaced or mounted while the edge runs.
 func OpenPublic(folder, name string, accepts func(name string) bool) (*os.File, fs.FileInfo, error) {
@@ -65,7 +65,7 @@ func OpenPublic(folder, name string, accepts func(name string) bool) (*os.File, 
 		return nil, nil, err
 	}
 	info, err := file.Stat()
-	if err != nil || !isServed(info) {
+	if err != nil || !isServed(info) || isWithheld(dir, name, target, info) {
 		file.Close() //nolint:errcheck // it is only read
 		return nil, nil, cmp.Or(err, fs.ErrNotExist)
 	}

@@ -30,7 +30,8 @@ var errNoInput = errors.New("no input")
 
 // A BatchReader reads a live stream from a connection. While the process serves 16 or more of them, they leave input in
 // their sockets until a timer polls them all. The end of a video frame then waits for about 8 ms, and earlier bytes
-// wait for it, for up to 80 ms. It is not safe for concurrent use.
+// wait for it, for up to 80 ms. A stream that is silent for long between its frames waits for each in Go's network
+// poller instead. A BatchReader is not safe for concurrent use.
 //
 // Reads are batched only on Linux, and only from a *net.TCPConn, or a connection that returns one from a method TCP.
 // They bypass that connection, and are reported to its method Received(n int) if it has one.
@@ -129,22 +130,49 @@ func (p handlerPanic) Error() string { return string(p) }
 
 // poll handles the input that has arrived, or wakes a handler that waits for it.
 func (r *BatchReader) poll() {
-	r.isEmpty = false
 	if r.state == inMessage {
+		r.isEmpty = false
 		r.wake <- struct{}{}
 		return
 	}
+	if !r.handleBatch() {
+		return
+	}
+	if r.pace.isQuiet() {
+		go r.awaitFrames()
+		return
+	}
+	r.batcher.add(r, r.pace.due)
+}
+
+// awaitFrames handles each frame of a quiet stream as it arrives. It returns the reader to the batcher when the socket
+// is empty within a frame, or when the stream is no longer quiet.
+func (r *BatchReader) awaitFrames() {
+	r.setLowWater(1)
+	for r.pace.isQuiet() {
+		r.awaitInput()
+		if !r.handleBatch() {
+			return
+		}
+	}
+	r.setLowWater(batchLowWater)
+	r.batcher.add(r, r.pace.due)
+}
+
+// handleBatch handles the input that has arrived, with a shared buffer. It reports whether batching goes on.
+func (r *BatchReader) handleBatch() bool {
 	r.pace.polls++ // a poll that has found the start of a message was not too early, however many more its end takes
 	pooled := batchBuffers.Get().(*bufio.Reader)
-	*r.in, r.isBusy = *pooled, false
+	*r.in = *pooled
+	r.isEmpty, r.isBusy = false, false
 	r.in.Reset(r)
 	if err := r.handleInput(); err != nil || !r.batcher.isCrowded() {
 		r.done <- err // the reader keeps the buffer
-		return
+		return false
 	}
 	*r.in = bufio.Reader{}
 	batchBuffers.Put(pooled)
-	r.batcher.add(r, r.pace.due)
+	return true
 }
 
 // handleInput handles messages until the socket is empty after one.
@@ -228,6 +256,7 @@ func (r *BatchReader) tryRead(b []byte) (int, error) {
 	if r.counter != nil {
 		r.counter.Received(r.n)
 	}
+	r.pace.endSilence()
 	return r.n, nil
 }
 
@@ -245,5 +274,6 @@ func (r *BatchReader) Idle(now time.Time) bool {
 		return false
 	}
 	r.pace.due = now.Add(IdleInterval)
+	r.pace.endedAt = time.Time{} // the next read will not show how long the silence has been
 	return true
 }

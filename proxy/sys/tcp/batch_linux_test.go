@@ -31,6 +31,9 @@ type lineStream struct {
 	received       atomic.Int64 // by batched reads
 }
 
+// lateFrame is a video frame after which the next input counts as late.
+const lateFrame = "frame\n"
+
 func (s *lineStream) Read(b []byte) (int, error) { return s.client.Read(b) }
 func (s *lineStream) TCP() *net.TCPConn          { return s.client }
 func (s *lineStream) Received(n int)             { s.received.Add(int64(n)) }
@@ -44,6 +47,10 @@ func (s *lineStream) HandleMessage() error {
 	s.reader.pace.due = time.Time{}
 	if line == "next frame in an hour\n" {
 		s.reader.pace.due = time.Now().Add(time.Hour)
+	}
+	if line == lateFrame {
+		s.reader.EndFrame(0)
+		s.reader.pace.endedAt = time.Now().Add(-quietInterval)
 	}
 	if err == nil {
 		s.lines <- line
@@ -137,8 +144,57 @@ func TestRestOfMessage(t *testing.T) {
 	}
 }
 
+// makeQuiet sends frames until the stream waits for the next without being polled.
+func (s *lineStream) makeQuiet(t *testing.T) {
+	for range 2 {
+		s.send(lateFrame)
+		<-s.lines
+	}
+	proxytest.WaitFor(t, "the socket wakes its reader", func() bool { return s.lowWater(t) == 1 })
+}
+
+func (s *lineStream) lowWater(t *testing.T) (bytes int) {
+	socket, err := s.client.SyscallConn()
+	proxytest.Must(t, err)
+	proxytest.Must(t, socket.Control(func(fd uintptr) {
+		bytes, err = syscall.GetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT)
+	}))
+	proxytest.Must(t, err)
+	return bytes
+}
+
+// A stream that is silent between its frames needs no polls, until it sends something else, such as audio.
+func TestQuietStreamIsNotPolled(t *testing.T) {
+	b := new(readBatcher)
+	b.setThreshold(1)
+	s := startStreams(t, b, 1)[0]
+	isPolling := func() bool {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		return b.timer != nil
+	}
+	for _, other := range []string{"audio\n", strings.Repeat("a", 3*batchLowWater) + "\n"} {
+		s.makeQuiet(t)
+		proxytest.WaitFor(t, "polling stops", func() bool { return !isPolling() })
+		for range 100 { // the next may arrive before the reader waits
+			s.send(lateFrame)
+			<-s.lines
+			if isPolling() {
+				t.Fatal("a frame has started the polls")
+			}
+		}
+		s.send(other[:2])
+		proxytest.WaitFor(t, "polls for the rest of the message", isPolling)
+		go s.send(other[2:])
+		if got := <-s.lines; got != other {
+			t.Errorf("got %d bytes, want %d", len(got), len(other))
+		}
+		proxytest.WaitFor(t, "the socket no longer wakes its reader", func() bool { return s.lowWater(t) > 1 })
+	}
+}
+
 func TestBatchedReadEndsWithItsConnection(t *testing.T) {
-	for _, before := range []string{"", "part of a message"} {
+	for _, before := range []string{"", "part of a message", lateFrame} {
 		ends := map[error]func(*lineStream){
 			io.EOF:                 func(s *lineStream) { s.server.Close() },
 			net.ErrClosed:          func(s *lineStream) { s.client.Close() },
@@ -147,9 +203,14 @@ func TestBatchedReadEndsWithItsConnection(t *testing.T) {
 		}
 		streams := startStreams(t, new(readBatcher), minBatchClients+len(ends))
 		for want, end := range ends {
-			s, total := streams[0], streams[0].received.Load()+int64(len(before))
-			s.send(before)
-			proxytest.WaitFor(t, "the bytes are read", func() bool { return s.received.Load() == total })
+			s := streams[0]
+			if before == lateFrame {
+				s.makeQuiet(t)
+			} else {
+				total := s.received.Load() + int64(len(before))
+				s.send(before)
+				proxytest.WaitFor(t, "the bytes are read", func() bool { return s.received.Load() == total })
+			}
 			end(s)
 			if err := <-s.ended; !errors.Is(err, want) {
 				t.Errorf("after %q: %v, want %v", before, err, want)

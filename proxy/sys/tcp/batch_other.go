@@ -13,3 +13,5 @@ func pollableSocket(io.Reader) syscall.RawConn { return nil }
 func (*BatchReader) readSocket(uintptr) (done bool) { return true }
 
 func (*BatchReader) setLowWater(int) {}
+
+func (*BatchReader) awaitInput() {}

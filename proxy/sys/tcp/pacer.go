@@ -17,6 +17,9 @@ type framePacer struct {
 	misses   int           // frames in a row that the first poll did not find
 	lastTime time.Duration // the timestamp of the last frame
 	interval time.Duration // falls at once and rises slowly, since the timestamps of B-frames are out of order
+
+	endedAt  time.Time // of the last frame; zero once more input has been read
+	wasQuiet bool      // the silence before that input was at least quietInterval
 }
 
 const (
@@ -27,10 +30,24 @@ const (
 	maxMisses = 2
 	// resyncMisses is how often a stream that keeps missing starts again from the time of its last frame.
 	resyncMisses = 16
+	// quietInterval is the silence between two frames from which polling it costs more than being woken at its end.
+	quietInterval = 150 * time.Millisecond
 )
+
+// isQuiet reports whether a frame has just ended in a stream that is silent between its frames.
+func (p *framePacer) isQuiet() bool { return p.wasQuiet && !p.endedAt.IsZero() }
+
+// endSilence records that input has been read.
+func (p *framePacer) endSilence() {
+	if !p.endedAt.IsZero() {
+		p.wasQuiet = time.Since(p.endedAt) >= quietInterval
+		p.endedAt = time.Time{}
+	}
+}
 
 // endFrame records the end of a video frame with the given timestamp.
 func (p *framePacer) endFrame(now time.Time, timestamp time.Duration) {
+	p.endedAt = now
 	step := (timestamp - p.lastTime).Abs()
 	if step == 0 {
 		return

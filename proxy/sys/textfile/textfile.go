@@ -1,5 +1,5 @@
-// Package textfile reads hand-edited text files in any common encoding: UTF-8, UTF-16 or UTF-32, with or without a byte
-// order mark, and with LF, CRLF or CR line endings.
+// Package textfile reads hand-edited text files in UTF-8, or in UTF-16 with a byte order mark. They may have
+// LF, CRLF or CR line endings.
 //
 // It does not guess code pages. Bytes that are not UTF-8 are passed on for the parser to reject. The caller sets the
 // size limit.
@@ -8,13 +8,14 @@ package textfile
 import (
 	"bufio"
 	"bytes"
+	"cmp"
+	"errors"
 	"fmt"
 	"io"
 	"os"
 	"unicode/utf8"
 
 	"golang.org/x/text/encoding/unicode"
-	"golang.org/x/text/encoding/unicode/utf32"
 	"golang.org/x/text/transform"
 )
 
@@ -23,6 +24,9 @@ const (
 	SmallLimit = 4 << 20  // configuration, keys, certificates
 	LargeLimit = 64 << 20 // user and address lists
 )
+
+// CheckEncoding needs minHead bytes, and reads up to maxHead.
+const minHead, maxHead = 8, 256
 
 // bom is the UTF-8 byte order mark.
 var bom = []byte("\uFEFF")
@@ -37,7 +41,11 @@ func ReadFile(name string, limit int64) ([]byte, error) {
 	if info, err := f.Stat(); err == nil && info.Size() > limit {
 		return nil, fmt.Errorf("read %s: %w", name, errTooLarge(limit))
 	}
-	return Read(f, limit)
+	b, err := Read(f, limit)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", name, err)
+	}
+	return b, nil
 }
 
 func errTooLarge(limit int64) error {
@@ -50,46 +58,45 @@ func Read(r io.Reader, limit int64) ([]byte, error) {
 	if err == nil && int64(len(b)) > limit {
 		return nil, errTooLarge(limit)
 	}
-	return b, err
+	return b, cmp.Or(err, CheckEncoding(b))
+}
+
+// CheckEncoding returns an error for text that Clean cannot decode. Once decoded, a quarter of its first bytes are
+// still zero, unlike those of a binary key, but never four in a row, unlike those of gzip.
+func CheckEncoding(text []byte) error {
+	head := Clean(text[:min(len(text), maxHead)])
+	zeros := bytes.Count(head, []byte{0})
+	if zeros == 0 || 4*zeros < len(head) || bytes.Contains(head, make([]byte, 4)) {
+		return nil
+	}
+	return errors.New("the text is in UTF-32, or in UTF-16 without a byte order mark; save it as UTF-8")
 }
 
 // Clean converts b to UTF-8 with LF line endings. It removes all byte order marks, because concatenated files have
 // several.
 func Clean(b []byte) []byte {
-	b, _ = io.ReadAll(NewReader(bytes.NewReader(b))) // a bytes.Reader does not fail
+	b, _ = io.ReadAll(decode(bytes.NewReader(b))) // a bytes.Reader does not fail
 	return bytes.ReplaceAll(b, bom, nil)
 }
 
-// NewReader returns a reader that converts r to UTF-8 with LF line endings.
+// NewReader returns a reader that converts r to UTF-8 with LF line endings. It returns the error of CheckEncoding.
 func NewReader(r io.Reader) io.Reader {
 	br := bufio.NewReader(r)
-	head, _ := br.Peek(4) // the next read repeats the error
-	return &newlineNormalizer{r: transform.NewReader(br, decoderFor(head))}
+	br.Peek(minHead) // the next read repeats the error
+	head, _ := br.Peek(br.Buffered())
+	if err := CheckEncoding(head); err != nil {
+		return failedReader{err}
+	}
+	return decode(br)
 }
 
-// decoderFor returns the decoder for text that starts with head. A 16-bit zero in it indicates UTF-32.
-func decoderFor(head []byte) transform.Transformer {
-	zero := []byte{0, 0}
-	switch {
-	case len(head) == 4 && bytes.HasPrefix(head, zero):
-		return utf32.UTF32(utf32.BigEndian, utf32.UseBOM).NewDecoder()
-	case len(head) == 4 && bytes.HasSuffix(head, zero):
-		return utf32.UTF32(utf32.LittleEndian, utf32.UseBOM).NewDecoder()
-	}
-	return unicode.BOMOverride(guessDecoder(head))
+func decode(r io.Reader) io.Reader {
+	return &newlineNormalizer{r: transform.NewReader(r, unicode.BOMOverride(transform.Nop))}
 }
 
-// guessDecoder returns the decoder for text without a byte order mark. A zero byte beside the first character indicates
-// UTF-16.
-func guessDecoder(head []byte) transform.Transformer {
-	switch {
-	case len(head) >= 2 && head[0] != 0 && head[1] == 0:
-		return unicode.UTF16(unicode.LittleEndian, unicode.IgnoreBOM).NewDecoder()
-	case len(head) >= 2 && head[0] == 0 && head[1] != 0:
-		return unicode.UTF16(unicode.BigEndian, unicode.IgnoreBOM).NewDecoder()
-	}
-	return transform.Nop
-}
+type failedReader struct{ err error }
+
+func (r failedReader) Read([]byte) (int, error) { return 0, r.err }
 
 // A newlineNormalizer converts CRLF and CR to LF.
 type newlineNormalizer struct {

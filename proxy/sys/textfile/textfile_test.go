@@ -36,13 +36,6 @@ func TestClean(t *testing.T) {
 	f("\uFEFF"+text, text)
 	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
 		f(inUTF16("\uFEFF"+text, order), text)
-		f(inUTF16("origin: "+text, order), "origin: "+text) // some tools omit the byte order mark
-		var utf32 []byte
-		for _, r := range "\uFEFF" + text {
-			utf32 = order.AppendUint32(utf32, uint32(r))
-		}
-		f(string(utf32), text)
-		f(string(utf32[4:]), text)
 	}
 	f("a\r\nb\r\n", "a\nb\n")
 	f("a\rb\r", "a\nb\n")
@@ -53,6 +46,33 @@ func TestClean(t *testing.T) {
 	f("", "")
 	f("a", "a")
 	f("\uFEFF", "")
+}
+
+func TestOtherEncodingsAreNamed(t *testing.T) {
+	f := func(text string, isRefused bool) {
+		t.Helper()
+		_, whole := Read(strings.NewReader(text), SmallLimit)
+		_, streamed := io.ReadAll(NewReader(strings.NewReader(text)))
+		for _, err := range []error{whole, streamed} {
+			if (err != nil) != isRefused || (isRefused && !strings.Contains(err.Error(), "UTF-32, or in UTF-16 without")) {
+				t.Errorf("%q: %v", text, err)
+			}
+		}
+	}
+	for _, order := range []binary.AppendByteOrder{binary.LittleEndian, binary.BigEndian} {
+		var utf32 []byte
+		for _, r := range "\uFEFForigin: a" {
+			utf32 = order.AppendUint32(utf32, uint32(r))
+		}
+		f(string(utf32), true)
+		f(string(utf32[4:]), true)
+		f(inUTF16("origin: a", order), true)
+		f(inUTF16("# Конфиг\norigin: a", order), true)
+		f(inUTF16("\uFEFForigin: a", order), false)
+	}
+	f("\x00\x91\x00\xfe\x13\x77\x00\x42 a binary key of 32 bytes", false)
+	f("\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff", false)
+	f("#EXTM3U\n\x00\x00\x00\x00\x00\x00", false)
 }
 
 // Reading byte by byte gives the same result as Clean.

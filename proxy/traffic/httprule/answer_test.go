@@ -10,7 +10,7 @@ import (
 )
 
 // flvResolver takes NAME.flv for an output of the stream NAME.
-type flvResolver struct{}
+type flvResolver struct{ proxy.LadderResolver }
 
 func (flvResolver) Resolve(_, path string) (r proxy.Route) {
 	if stream, ok := strings.CutSuffix(path, ".flv"); ok {
@@ -173,7 +173,7 @@ func TestWarnings(t *testing.T) {
 	f("cors", "/#response-header=Access-Control-Allow-Origin: $http_origin")
 	f("always", "/#response-header=X-A: 1 always;")
 	f("https-only", "/#redirect=https://$host$request_uri", "/a#redirect=/b/$1", "/a#redirect=/b/{path}")
-	f("start with a dot", "/a/.*#status=403")
+	f("start with a dot", "/a/.*#ttl=0")
 	f("always sends 302", "/a#redirect=/b permanent", "/a#redirect=/b;", "/old/*#redirect=/new/*")
 	f("plain name", "/#credential=$arg_token")
 	f("in a loop", "/a#redirect=/b /b#redirect=/a", "/a#redirect=/b/c /b#redirect=/a",

@@ -30,6 +30,11 @@ func (c Chain) TTL() (ttl time.Duration, isSet bool) {
 	return l.duration, l.text != "" && l.text != followOrigin
 }
 
+// IsPublic reports whether the option public applies. It never does together with the option credential.
+func (c Chain) IsPublic() bool {
+	return c.last(func(r *Rule) bool { return r.public.isSet }).public.isOn && c.Credentials() == nil
+}
+
 // Unkeyed returns the query parameters that are sent to the origin, but are not in the cache key.
 func (c Chain) Unkeyed() proxy.QueryFilter {
 	return c.last(func(r *Rule) bool { return r.unkeyed != nil }).unkeyed
@@ -45,6 +50,11 @@ func (c Chain) Allows(method string) bool {
 		return true
 	}
 	return !c.last(func(r *Rule) bool { return r.readOnly.isSet }).readOnly.isOn
+}
+
+// AllowsWrites reports whether the option allow-writes applies.
+func (c Chain) AllowsWrites() bool {
+	return c.last(func(r *Rule) bool { return r.writes.isSet }).writes.isOn
 }
 
 // sites returns the sites that may read responses, or nil if the mode decides.

@@ -74,3 +74,42 @@ func streamInFlatFolder(p string) string {
 }
 
 var plainExtension = regexp.MustCompile(`^\.[[:alnum:]]+$`)
+
+// NamedStreams returns the streams to which an origin may assign the file at a canonical path if its folder is flat.
+// escaped is the path as received. ok is false if the path has too many readings.
+func NamedStreams(canonical, escaped string) (all []string, ok bool) {
+	readings := readingsOf(make([]string, 0, 1), canonical, escaped)
+	for _, p := range readings {
+		if stream := streamInFlatFolder(p); stream != p {
+			all = append(append(all, stream), SpellingsOf(stream)...)
+		}
+	}
+	slices.Sort(all)
+	return slices.Compact(all), readings != nil
+}
+
+// MayBeOwnSegment reports whether a path is named like seg12.ts or 1_hd.aac. It then belongs to a stream of that name
+// only if the response is endless.
+func MayBeOwnSegment(canonical, escaped string) bool {
+	ext := path.Ext(canonical)
+	isNamed := streamInFlatFolder(canonical) == strings.TrimSuffix(canonical, ext)
+	return isNamed && slices.Contains(dualExtensions, ext) && HasOneReading(canonical, escaped)
+}
+
+// dualExtensions are those of both segments and continuous outputs.
+var dualExtensions = []string{".ts", ".aac", ".mp3", ".opus"}
+
+// SpellingsOf returns the other streams that SRS may take a stream for, since it ignores white space and extensions.
+func SpellingsOf(stream string) (all []string) {
+	name := spaceRemover.Replace(path.Base(stream))
+	for range 1 + maxExtensions {
+		if spelling := path.Join(path.Dir(stream), name); spelling != stream && strings.Trim(name, ".") != "" {
+			all = append(all, spelling)
+		}
+		if path.Ext(name) == "" {
+			break
+		}
+		name = strings.TrimSuffix(name, path.Ext(name))
+	}
+	return all
+}

@@ -31,6 +31,7 @@ var parameters = []struct {
 }{
 	{Directive, "_HLS_*"},
 	{Selector, "v ver version rev m start end lang quality format width height"},
+	{Selector, "weir_move"}, // renumber.TagParameter
 	{Token | Ignored, "token access_token auth_token jwt sig signature exp expires"},
 	{Token | Ignored, "hdnea hdnts hdntl __gda__ policy key-pair-id"}, // Akamai and CloudFront
 	{Token | Ignored, "wowzatoken* wmsauthsign"},                      // Wowza and Nimble Streamer

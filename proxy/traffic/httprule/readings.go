@@ -65,7 +65,7 @@ var rewrites = []func(string) string{
 // readingsOf returns the readings of a path, or nil if there are too many. escaped is the path as received, or empty.
 // buf is an empty slice with room for the one reading of a plain path.
 func readingsOf(buf []string, canonical, escaped string) []string {
-	if isPlain(canonical) && isPlain(escaped) {
+	if HasOneReading(canonical, escaped) {
 		return append(buf, canonical)
 	}
 	all := []string{canonical}
@@ -90,6 +90,9 @@ func readingsOf(buf []string, canonical, escaped string) []string {
 	}
 	return all
 }
+
+// HasOneReading reports whether every origin takes a path for the same file. escaped is the path as received.
+func HasOneReading(canonical, escaped string) bool { return isPlain(canonical) && isPlain(escaped) }
 
 // isPlain reports whether no rewrite changes p.
 func isPlain(p string) bool {

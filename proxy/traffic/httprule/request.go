@@ -3,6 +3,7 @@ package httprule
 import (
 	"errors"
 	"net/http"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -131,3 +132,40 @@ func (c Chain) DropHeaders(h http.Header) {
 		}
 	}
 }
+
+// MethodOverrides returns the values of the headers and the parameter that web frameworks use in place of the method of
+// req. Some servers treat underscores in a header's name as hyphens.
+func MethodOverrides(req *http.Request) []string {
+	all := req.URL.Query()["_method"]
+	for name, values := range req.Header {
+		switch strings.ReplaceAll(strings.ToLower(name), "_", "-") {
+		case "x-http-method-override", "x-http-method", "x-method-override":
+			all = append(all, values...)
+		}
+	}
+	return all
+}
+
+// RedactTokens returns a path without JWTs, and without the value of any segment such as token=VALUE. Unlike
+// proxy.RedactPath, it keeps those that may tell streams apart, such as channel=1.
+func RedactTokens(path string) string {
+	if strings.Contains(path, "eyJ") {
+		path = bareJWT.ReplaceAllString(path, "…")
+	}
+	if !strings.Contains(path, "=") {
+		return path
+	}
+	return pathParameter.ReplaceAllStringFunc(path, func(pair string) string {
+		name, _, _ := strings.Cut(pair, "=")
+		if tokenParameters.Has(pair) || SuggestsCredential(name) {
+			return name + "=…"
+		}
+		return pair
+	})
+}
+
+var (
+	pathParameter   = regexp.MustCompile(`[^/;&~?=]+=[^/;&? ]*`)
+	bareJWT         = regexp.MustCompile(`eyJ[\w-]+\.eyJ[\w-]+(\.[\w-]+)?`)
+	tokenParameters = (Token | Session).Filter()
+)

@@ -28,6 +28,11 @@ type Rule struct {
 	sites    siteList
 	readOnly toggle
 	flat     toggle
+	public   toggle
+	writes   toggle
+	limit    Limit
+
+	isEscaped bool // its path ends in /.* and is written so that it cannot be a regular expression
 
 	credentials Credentials
 	dropped     []string // names of request headers
@@ -53,6 +58,10 @@ func (r *Rule) options() pathrule.Options {
 	return pathrule.Options{
 		{Name: "ttl", Value: &r.ttl, Arg: "DURATION", Help: "how long the cache keeps files; 0 bypasses it"},
 		{
+			Name: "public", Kind: pathrule.Toggle, Value: &r.public,
+			Help: "what the origin gives to the edge is for every viewer, so the origin is not asked about each",
+		},
+		{
 			Name: "unkeyed", Kind: pathrule.List, Value: pathrule.Strings(&r.unkeyed), Check: checkParameter,
 			Arg: "NAME", Help: "a query parameter that is sent to the origin but is not in the cache key, or *",
 		},
@@ -69,6 +78,12 @@ func (r *Rule) options() pathrule.Options {
 		{Name: hideHeaderOption, Kind: pathrule.List, Value: &r.hidden, Arg: "NAME", Help: "may have a *"},
 		{Name: "cors", Kind: pathrule.List, Value: &r.sites, Arg: "SITE", Help: "only these sites may read responses"},
 		{Name: "read-only", Kind: pathrule.Toggle, Value: &r.readOnly, Help: "only GET, HEAD and OPTIONS"},
+		{
+			Name: "allow-writes", Kind: pathrule.Toggle, Value: &r.writes,
+			Help: "-admission.publish-from does not apply to methods such as PUT and DELETE",
+		},
+		{Name: "rate", Value: (*rateValue)(&r.limit), Arg: "N/s|N/m|N/h|off", Help: "requests per client address"},
+		{Name: "burst", Value: (*burstValue)(&r.limit), Arg: "N", Help: "requests at once; the N of rate by default"},
 		{
 			Name: "flat", Kind: pathrule.Toggle, Value: &r.flat,
 			Help: "for access, NAME.m3u8 and NAME-12.ts directly in this folder belong to the stream NAME",

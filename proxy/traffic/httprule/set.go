@@ -32,6 +32,8 @@ type Set struct {
 	table  ruleTable
 	values int // the number of calls of Set
 
+	hasLimits bool // a rule has a rate
+
 	answering ruleTable // the rules with an option that answers
 	folded    ruleTable // the same, by the fold of their paths
 
@@ -87,7 +89,7 @@ func (s *Set) Set(list string) error {
 			return err
 		}
 		for _, path := range paths {
-			if err := s.add(path, options); err != nil {
+			if err := s.add(path, escaped, options); err != nil {
 				return fmt.Errorf("%s: %w", path, err)
 			}
 		}
@@ -95,13 +97,14 @@ func (s *Set) Set(list string) error {
 	return nil
 }
 
-func (s *Set) add(path, options string) error {
-	r := &Rule{Path: path, Index: s.values}
+// add adds the rule for one of the paths that were written as escaped.
+func (s *Set) add(path, escaped, options string) error {
+	r := &Rule{Path: path, Index: s.values, isEscaped: strings.HasSuffix(strings.ToUpper(escaped), "/%2E*")}
 	same, _ := s.table.Get(patternOf(path))
 	if err := r.parse(options, same); err != nil {
 		return err
 	}
-	if err := s.addFlat(r); err != nil {
+	if err := errors.Join(s.addFlat(r), s.addLimit(r, escaped)); err != nil {
 		return err
 	}
 	s.all = append(s.all, r)

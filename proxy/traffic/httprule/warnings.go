@@ -1,6 +1,7 @@
 package httprule
 
 import (
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
@@ -17,6 +18,9 @@ const (
 var (
 	// nginxLocation matches the modifiers of a location, the usual parts of a regular expression, and unexpanded braces.
 	nginxLocation = regexp.MustCompile(`^/(location |(~\*?|=)[ /.])|[|^{}]|\$$|\.\+|[^/]/?\.\*[.)]|\[\w-\w|\*.*[(\[]`)
+	// regexpPath matches those of them that are hardly the name of a file, unlike /{ID} or /Films [A-Z].
+	regexpPath = regexp.MustCompile(
+		`^/(location |(~\*?|=)[ /.]|\^)|\$$|\(.*\|.*\)|[.\]]\+|\]\*|[^/]/?\.\*[.)]|./\.\*$|\*\.([{(\[]|.*\|)`)
 	// nginxTarget matches a wildcard in the target of a redirect, or what follows the target in nginx and Caddy.
 	nginxTarget = regexp.MustCompile(`\*|;$|\s(permanent|temporary|redirect|last|break|30\d)$`)
 	// variable matches a variable of nginx, or a placeholder of Caddy.
@@ -53,9 +57,31 @@ func HeaderWarning(line string) string {
 	return ""
 }
 
+// Validate rejects the rules that restrict access to a path in the syntax of nginx, and so would restrict nothing.
+func (s *Set) Validate() error {
+	var errs []error
+	for _, r := range s.all {
+		if r.missesItsPath() {
+			errs = append(errs, fmt.Errorf("-rule %s: this would deny nothing, or only hidden files, since %s; for "+
+				"the hidden files of a folder, write /vod/%%2E*", r.Path, pathRemedy))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (r *Rule) missesItsPath() bool {
+	restricts := []bool{r.denies(), r.checksSite(), r.readOnly.isOn, r.httpsOnly.isOn}
+	return slices.Contains(restricts, true) && regexpPath.MatchString(r.Path) && !r.isEscaped
+}
+
+// Denies reports whether the option status refuses all requests.
+func (c Chain) Denies() bool {
+	return c.last(func(r *Rule) bool { return r.status.text != "" }).denies()
+}
+
 // Warnings describes nginx's syntax in the rules, which they take literally.
 func (s *Set) Warnings() (all []string) {
-	for _, r := range s.all {
+	for _, r := range slices.DeleteFunc(slices.Clone(s.all), (*Rule).missesItsPath) {
 		warnIf := func(isFound bool, text string) {
 			if isFound {
 				all = append(all, fmt.Sprintf("-rule %s: %s", r.Path, text))
@@ -63,7 +89,7 @@ func (s *Set) Warnings() (all []string) {
 		}
 		warnIf(nginxLocation.MatchString(r.Path), "this is taken literally, since "+pathRemedy)
 		warnIf(variable.MatchString(string(r.redirect.text)), "the target is taken literally, since "+redirectRemedy)
-		warnIf(strings.HasSuffix(r.Path, "/.*") && r.Path != "/.*",
+		warnIf(strings.HasSuffix(r.Path, "/.*") && r.Path != "/.*" && !r.isEscaped,
 			"this matches only names that start with a dot, since "+pathRemedy)
 		warnIf(nginxTarget.MatchString(string(r.redirect.text)), "the target is taken literally; remove any *, final "+
 			"semicolon, flag or status, since redirect appends the rest of the path and always sends 302")

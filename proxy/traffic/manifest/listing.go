@@ -80,8 +80,8 @@ func (l *listing) read(parser *playlist.Parser, text []byte) bool {
 	return true
 }
 
-// findSession looks for a session in the paths of the variants. Below a named playlist, an ID may instead be that of one
-// of the folder's streams, so it must have been seen to change.
+// findSession looks for a session in the paths of the variants. Below a named playlist, an ID may instead be that of
+// one of the folder's streams, so it must have been seen to change.
 func (l *listing) findSession(all []playlist.Variant) {
 	id := sessionIn(l.resolve(all[0].URI))
 	lacksID := func(v playlist.Variant) bool { return !strings.Contains(v.URI, id) }

@@ -6,6 +6,7 @@ package manifest
 import (
 	"bytes"
 	"compress/gzip"
+	"encoding/binary"
 	"io"
 	"net/http"
 	"regexp"
@@ -98,6 +99,16 @@ func DecodeUpTo(body []byte, coding string, limit int) (text []byte, ok bool) {
 	}
 	text, err := gunzip(body, int64(limit)+1)
 	return text, err == nil && len(text) <= limit
+}
+
+// DecodedSize returns the size of the text in a whole body. For gzip it believes the trailer (RFC 1952 §2.3.1), so the
+// text may be longer.
+func DecodedSize(body []byte, coding string) int64 {
+	const sizeLength = 4
+	if !IsGzip(coding) || len(body) < sizeLength {
+		return int64(len(body))
+	}
+	return int64(binary.LittleEndian.Uint32(body[len(body)-sizeLength:]))
 }
 
 func gunzip(body []byte, limit int64) ([]byte, error) {

@@ -123,9 +123,6 @@ func (r *Roster) withRoom(v *proxy.Viewer, room func(*peer) int) (all []*peer) {
 
 // canServe reports whether v can be sent to p, if that has room. r.mu must be held.
 func (r *Roster) canServe(p *peer, v *proxy.Viewer) bool {
-	if v.HasStreamToken && !p.AcceptsStreamTokens {
-		return false
-	}
 	base := p.URLs.forViewer(v)
 	hasOwnURL := base != "" && !slices.Contains(r.urls, base)
 	lacksMode := slices.ContainsFunc(r.cfg.Modes, func(m string) bool { return !slices.Contains(p.Modes, m) })

@@ -42,8 +42,8 @@ type Admission interface {
 	AddFolders([]Folder)
 }
 
-// A Folder of an HTTP origin is part of a stream, according to a playlist. Edges share this, because a viewer's identity
-// includes its stream, and only one edge sees its request for the multivariant playlist.
+// A Folder of an HTTP origin is part of a stream, according to a playlist. Edges share this, because a viewer's
+// identity includes its stream, and only one edge sees its request for the multivariant playlist.
 type Folder struct{ Path, Stream string }
 
 // An ID identifies a viewer. For an HTTP viewer, the upper half is a hash of its address.

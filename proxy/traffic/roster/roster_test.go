@@ -227,19 +227,3 @@ func TestOneClientCannotUseUpRoom(t *testing.T) {
 		}
 	})
 }
-
-func TestOlderEdgeGetsNoStreamToken(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		f := func(p *profile, hasToken bool, want string) {
-			r := New(Config{})
-			p.URLs = URLs{"http://b"}
-			r.applyUpdate(newPeer("b"), &update{Room: 2, Profile: p})
-			if got := r.Choose(&proxy.Viewer{Protocol: "http", HasStreamToken: hasToken}); got != want {
-				t.Errorf("%+v, token %v: chose %q", p, hasToken, got)
-			}
-		}
-		f(&profile{}, true, "")
-		f(&profile{}, false, "b")
-		f(New(Config{}).profile, true, "b")
-	})
-}

@@ -62,7 +62,7 @@ type profile struct {
 	Secret   string // with which other edges sign their redirects to this one
 	Settings Settings
 
-	AcceptsStreamTokens bool // see proxy.Viewer.HasStreamToken
+	AcceptsStreamTokens bool // always true, since 9a18b80e checks it
 	TakesPathTokens     bool // see Config.TakesPathTokens
 }
 

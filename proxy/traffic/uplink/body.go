@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy"
 	"weir/proxy/format/playlist"
 	"weir/proxy/sys/tcp"
 )
@@ -17,7 +18,7 @@ type body struct {
 	io.ReadCloser
 	ctx       context.Context
 	scheduler *Scheduler
-	demand    *Demand
+	demand    *proxy.Demand
 	segment   *segmentTransfer // nil unless it is a live segment
 	endless   *Stream          // nil unless it may be a continuous live stream
 }
@@ -27,21 +28,21 @@ func (s *Scheduler) CountResponse(res *http.Response) {
 	s.count(viewer, int(max(res.ContentLength, 0)), 0)
 }
 
-// Pace makes the body of res, the response to req, share the link.
-func (s *Scheduler) Pace(req *http.Request, res *http.Response) {
-	b := &body{ReadCloser: res.Body, ctx: req.Context(), scheduler: s, demand: DemandOf(req.Context())}
+// Pace makes the body of res, the response to req, share the link. d may be nil.
+func (s *Scheduler) Pace(req *http.Request, res *http.Response, d *proxy.Demand) {
+	b := &body{ReadCloser: res.Body, ctx: req.Context(), scheduler: s, demand: d}
 	res.Body = b
 	if b.demand == nil {
-		b.demand = new(Demand)
+		b.demand = new(proxy.Demand)
 	}
-	switch d, seg := b.demand, s.segmentOf(req); {
+	switch d, seg := b.demand, s.segmentOf(req, d); {
 	case res.StatusCode/100 != 2, res.ContentLength > maxSegmentSize:
-	case seg != Segment{}:
-		b.segment, d.isLive = s.beginSegment(seg, res.ContentLength)
+	case seg != proxy.LiveSegment{}:
+		b.segment, d.IsLive = s.beginSegment(seg, res.ContentLength)
 	case playlist.Of(req.URL.Path).IsManifest():
-		d.isLive = true
+		d.IsLive = true
 	case isEndlessMedia(req, res) && !d.IsBackground():
-		b.endless, d.isLive = s.NewStream(Config{Path: req.URL.Path, CanEnd: true, Burst: endlessBurst}), true
+		b.endless, d.IsLive = s.NewStream(Config{Path: req.URL.Path, CanEnd: true, Burst: endlessBurst}), true
 	}
 }
 
@@ -63,7 +64,7 @@ func isEndlessMedia(req *http.Request, res *http.Response) bool {
 func (b *body) Read(p []byte) (int, error) {
 	b.segment.beginRead()
 	paid := 0
-	if len(p) > 0 && b.scheduler.isPaced(b.demand.class()) {
+	if len(p) > 0 && b.scheduler.isPaced(classOf(b.demand)) {
 		paid = b.scheduler.await(b.ctx, b.demand, len(p))
 		p = p[:paid]
 	}
@@ -74,7 +75,7 @@ func (b *body) Read(p []byte) (int, error) {
 
 // ReadToPipe implements [tcp.PipeSource].
 func (b *body) ReadToPipe(p *tcp.Pipe) (int, error) {
-	if b.scheduler.isPaced(b.demand.class()) {
+	if b.scheduler.isPaced(classOf(b.demand)) {
 		return 0, errors.ErrUnsupported
 	}
 	b.segment.beginRead()
@@ -84,14 +85,14 @@ func (b *body) ReadToPipe(p *tcp.Pipe) (int, error) {
 }
 
 func (b *body) count(n, paid int, err error) {
-	b.scheduler.count(b.demand.class(), n, paid)
+	b.scheduler.count(classOf(b.demand), n, paid)
 	switch {
 	case b.segment != nil:
 		b.segment.endRead(n, err == io.EOF)
 	case b.endless != nil:
 		// One that does not fit gets what the live streams leave. It is not cut off, since it may be a file.
 		b.endless.measure(n, time.Now()) //nolint:errcheck // see above
-		b.demand.isLive = b.endless.fits
+		b.demand.IsLive = b.endless.fits
 	}
 }
 
@@ -102,4 +103,16 @@ func (b *body) Close() error {
 	}
 	b.endless.Close()
 	return b.ReadCloser.Close()
+}
+
+// classOf returns the priority. A prefetched live segment is as urgent as a requested one, since its viewers have
+// only seconds of buffer.
+func classOf(d *proxy.Demand) class {
+	switch {
+	case d.IsLive:
+		return live
+	case d.IsBackground():
+		return background
+	}
+	return viewer
 }

@@ -92,17 +92,6 @@ func New() *Scheduler {
 	return s
 }
 
-// An Owner is the [proxy.Origins] that has the Scheduler of their link.
-type Owner interface{ Uplink() *Scheduler }
-
-// Of returns the Scheduler behind u, or a new one if there is none.
-func Of(u proxy.Upstream) *Scheduler {
-	if owner, ok := proxy.OriginsOf(u).(Owner); ok {
-		return owner.Uplink()
-	}
-	return New()
-}
-
 // SetBandwidth states the bandwidth, or with 0 that it is unknown. It applies to running transfers too, but ends no
 // stream that has been admitted.
 func (s *Scheduler) SetBandwidth(r proxy.BitRate) {
@@ -166,7 +155,7 @@ func (s *Scheduler) addBacklog(n int) time.Duration {
 }
 
 // await blocks until a transfer may read, and returns how many of size bytes. It has added those to the backlog.
-func (s *Scheduler) await(ctx context.Context, d *Demand, size int) int {
+func (s *Scheduler) await(ctx context.Context, d *proxy.Demand, size int) int {
 	ctx, cancel := context.WithTimeout(ctx, maxPause)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -183,11 +172,11 @@ func (s *Scheduler) await(ctx context.Context, d *Demand, size int) int {
 }
 
 // awaitTurn is await within one class. It returns 0 if ctx is done or the class changes.
-func (s *Scheduler) awaitTurn(ctx context.Context, d *Demand, size int) int {
-	c := d.class()
+func (s *Scheduler) awaitTurn(ctx context.Context, d *proxy.Demand, size int) int {
+	c := classOf(d)
 	var promoted <-chan struct{}
 	if c == background {
-		promoted = d.promoted
+		promoted = d.Promoted()
 	}
 	select {
 	case s.turns[c] <- struct{}{}:
@@ -198,7 +187,7 @@ func (s *Scheduler) awaitTurn(ctx context.Context, d *Demand, size int) int {
 		return 0
 	}
 	for s.mustWait(c) {
-		if !proxy.Sleep(ctx, quantum) || d.class() != c {
+		if !proxy.Sleep(ctx, quantum) || classOf(d) != c {
 			return 0
 		}
 	}

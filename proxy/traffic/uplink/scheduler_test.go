@@ -45,16 +45,16 @@ func (b originBody) Read(p []byte) (int, error) {
 }
 
 // get returns a paced body of size bytes, or an endless one if that is -1.
-func (l *testLink) get(d *Demand, size int64, rate float64) (io.ReadCloser, error) {
-	req := httptest.NewRequestWithContext(WithDemand(l.t.Context(), d), "GET", "/tv", nil)
-	if err := l.AdmitRequest(req); err != nil {
+func (l *testLink) get(d *proxy.Demand, size int64, rate float64) (io.ReadCloser, error) {
+	req := httptest.NewRequestWithContext(l.t.Context(), "GET", "/tv", nil)
+	if err := l.AdmitRequest(req, d); err != nil {
 		return nil, err
 	}
 	res := &http.Response{
 		StatusCode: 200, ContentLength: size, Header: http.Header{"Content-Type": {"video/mp2t"}},
 		Body: io.NopCloser(io.LimitReader(originBody{l.t.Context(), rate}, size&math.MaxInt64)),
 	}
-	l.Pace(req, res)
+	l.Pace(req, res, d)
 	return res.Body, nil
 }
 
@@ -66,14 +66,14 @@ func (m *meter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func (l *testLink) read(d *Demand, size int64, rate float64) *meter {
+func (l *testLink) read(d *proxy.Demand, size int64, rate float64) *meter {
 	m := new(meter)
 	body, _ := l.get(d, size, rate)
 	l.wg.Go(func() { io.Copy(m, body) })
 	return m
 }
 
-func (l *testLink) download(d *Demand) *meter { return l.read(d, 1<<40, 100) }
+func (l *testLink) download(d *proxy.Demand) *meter { return l.read(d, 1<<40, 100) }
 
 // wantRates checks the Mbit/s of transfers, once they have settled.
 func (l *testLink) wantRates(want map[*meter]float64) {
@@ -92,7 +92,7 @@ func (l *testLink) wantRates(want map[*meter]float64) {
 
 func TestClassesAreServedInOrder(t *testing.T) {
 	simulate(t, 10e6, func(l *testLink) {
-		warming := Background()
+		warming := proxy.BackgroundDemand()
 		warm := l.download(warming)
 		l.wantRates(map[*meter]float64{warm: 9})
 		l.pull("/a", 4, nil)
@@ -100,13 +100,13 @@ func TestClassesAreServedInOrder(t *testing.T) {
 		if l.IsBusy() {
 			l.t.Error("busy, although background transfers advance")
 		}
-		a, b := l.download(new(Demand)), l.download(new(Demand))
+		a, b := l.download(new(proxy.Demand)), l.download(new(proxy.Demand))
 		l.wantRates(map[*meter]float64{a: 2.5, b: 2.5, warm: 0})
 		if !l.IsBusy() {
 			l.t.Error("not busy, although background transfers wait")
 		}
 		warming.Promote()
-		l.read(new(Demand), -1, 2)
+		l.read(new(proxy.Demand), -1, 2)
 		l.wantRates(map[*meter]float64{a: 1, b: 1, warm: 1})
 		l.SetBandwidth(20e6)
 		l.wantRates(map[*meter]float64{a: 4, b: 4, warm: 4})
@@ -117,9 +117,9 @@ func TestClassesAreServedInOrder(t *testing.T) {
 
 func TestEndlessResponseThatDoesNotFitGetsTheRest(t *testing.T) {
 	simulate(t, 10e6, func(l *testLink) {
-		first := l.read(new(Demand), -1, 6)
+		first := l.read(new(proxy.Demand), -1, 6)
 		time.Sleep(10 * time.Second)
-		l.wantRates(map[*meter]float64{first: 6, l.read(new(Demand), -1, 100): 3})
+		l.wantRates(map[*meter]float64{first: 6, l.read(new(proxy.Demand), -1, 100): 3})
 	})
 }
 
@@ -127,7 +127,9 @@ func TestEndlessResponseThatDoesNotFitGetsTheRest(t *testing.T) {
 func (l *testLink) segment(title, rendition string, bitrate, linkRate float64) (time.Duration, error) {
 	const duration = 2 * time.Second
 	began := time.Now()
-	body, err := l.get(&Demand{Segment: Segment{rendition, title, rendition, duration, duration}},
+	body, err := l.get(&proxy.Demand{Segment: proxy.LiveSegment{
+		Rendition: rendition, Title: title, Path: rendition, Duration: duration, Interval: duration,
+	}},
 		int64(2*bitrate*mbit), linkRate)
 	if err != nil {
 		return 0, err
@@ -157,7 +159,7 @@ func TestLiveSegmentsPrecedeDownloads(t *testing.T) {
 	simulate(t, 10e6, func(l *testLink) {
 		want := map[*meter]float64{}
 		for range 40 {
-			want[l.download(new(Demand))] = 5.0 / 40
+			want[l.download(new(proxy.Demand))] = 5.0 / 40
 		}
 		l.follow("/a")
 		l.wantRates(want)

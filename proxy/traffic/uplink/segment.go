@@ -33,7 +33,7 @@ func (st *Stream) Pace(ctx context.Context, res *http.Response, duration time.Du
 	st.scheduler.mu.Lock()
 	defer st.scheduler.mu.Unlock()
 	res.Body = &body{
-		ReadCloser: res.Body, ctx: ctx, scheduler: st.scheduler, demand: &Demand{isLive: true},
+		ReadCloser: res.Body, ctx: ctx, scheduler: st.scheduler, demand: &proxy.Demand{IsLive: true},
 		segment: st.beginTransfer(duration, res.ContentLength),
 	}
 }
@@ -99,20 +99,23 @@ func (t *segmentTransfer) end() {
 func (s *Scheduler) NoteManifest(name string, text []byte) { s.Streams.Add(name, text) }
 
 // segmentOf returns the live segment that req is for, or the zero value.
-func (s *Scheduler) segmentOf(req *http.Request) Segment {
-	if d := DemandOf(req.Context()); d != nil && d.Segment != (Segment{}) {
+func (s *Scheduler) segmentOf(req *http.Request, d *proxy.Demand) proxy.LiveSegment {
+	if d != nil && d.Segment != (proxy.LiveSegment{}) {
 		return d.Segment
 	}
 	f := s.Streams.Lookup(req.URL.Path)
 	if !f.IsLive || f.Rendition == "" {
-		return Segment{}
+		return proxy.LiveSegment{}
 	}
 	viewer := proxy.ViewerFrom(req.Context()).Addr.Addr() // unless the cache has made the request, each has its copy
-	return Segment{req.Host + f.Rendition + viewer.String(), f.Referrer.Title, f.Manifest, f.Duration, f.Target}
+	return proxy.LiveSegment{
+		Rendition: req.Host + f.Rendition + viewer.String(), Title: f.Referrer.Title, Path: f.Manifest,
+		Duration: f.Duration, Interval: f.Target,
+	}
 }
 
 // beginSegment records the response for a segment of a proxied stream, and reports whether its rendition fits.
-func (s *Scheduler) beginSegment(seg Segment, size int64) (t *segmentTransfer, fits bool) {
+func (s *Scheduler) beginSegment(seg proxy.LiveSegment, size int64) (t *segmentTransfer, fits bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := time.Now()
@@ -141,12 +144,12 @@ const maxAudioRate = 400_000 / 8
 // HLS and DASH players leave without notice, so the viewer may come from a stream that still counts. A rendition that
 // does not fit therefore gets what the others leave, until those have shown that they go on. If another rendition of
 // its title plays, that lasts until the player switches down.
-func (s *Scheduler) AdmitRequest(req *http.Request) error {
+func (s *Scheduler) AdmitRequest(req *http.Request, d *proxy.Demand) error {
 	if s.capacity() == 0 {
 		return nil
 	}
-	seg := s.segmentOf(req)
-	if seg == (Segment{}) {
+	seg := s.segmentOf(req, d)
+	if seg == (proxy.LiveSegment{}) {
 		return nil
 	}
 	s.mu.Lock()
@@ -160,7 +163,7 @@ func (s *Scheduler) AdmitRequest(req *http.Request) error {
 	case st.rate.duration < firstVerdictDelay/2: // a part with a keyframe is no measure
 		return nil
 	}
-	if DemandOf(req.Context()).IsBackground() {
+	if d.IsBackground() {
 		return s.check(st.rate.perSecond(), st.isJuniorTo)
 	}
 	return st.judge(1, func(other *Stream) bool { return other.activeAt.After(st.began.Add(other.ttl / 4)) })

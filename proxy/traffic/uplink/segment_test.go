@@ -16,7 +16,7 @@ func TestSegmentsOfALiveManifest(t *testing.T) {
 		"/h/a-7.ts": "/h/a", "/h/2027/01/02/03/04/05-03000.ts": "/h/b",
 		"/h/c-7.ts": "", "/h/movie2.ts": "", "/h/a.m3u8": "",
 	} {
-		got := s.segmentOf(httptest.NewRequest("GET", name, nil))
+		got := s.segmentOf(httptest.NewRequest("GET", name, nil), nil)
 		if got.Title != title || title != "" && got.Duration != 3*time.Second {
 			t.Errorf("%s: got %+v", name, got)
 		}

@@ -51,7 +51,7 @@ type Stream struct {
 
 	segments    segmentClock
 	isSegmented bool   // its bytes and its lag are measured in the responses
-	title       string // set only for a rendition; see Segment
+	title       string // set only for a rendition; see proxy.LiveSegment
 	isExcess    bool   // it is a rendition that does not fit
 }
 

@@ -142,8 +142,8 @@ func TestCongestedStreamGetsTheLink(t *testing.T) {
 			return 0.5
 		}
 		l.pull("/a", 4, speed)
-		lingering, warm := l.linger(speed), l.download(Background())
-		viewer := l.download(new(Demand))
+		lingering, warm := l.linger(speed), l.download(proxy.BackgroundDemand())
+		viewer := l.download(new(proxy.Demand))
 		time.Sleep(30 * time.Second)
 		if len(lingering.ended) == 0 || len(l.Delays()) > 0 {
 			l.t.Errorf("%d lingering pulls have ended; alerts: %v", len(lingering.ended), l.Delays())
@@ -158,7 +158,7 @@ func TestSlowSourceCostsOthersNothing(t *testing.T) {
 	f := func(name string, maxHeld time.Duration, wantLag float64, speed func(age, lag time.Duration) float64) {
 		simulate(t, 0, func(l *testLink) {
 			lingering := l.linger(nil)
-			l.read(Background(), 1<<40, 1)
+			l.read(proxy.BackgroundDemand(), 1<<40, 1)
 			l.pull("/a", 4, speed)
 			if held := l.heldWithin(10 * time.Minute); held > maxHeld || len(lingering.ended) > 0 {
 				l.t.Errorf("%s: held for %v, and ended %d lingering pulls", name, held, len(lingering.ended))
@@ -221,12 +221,14 @@ func TestSlowViewerIsNoSlowOrigin(t *testing.T) {
 	f := func(name string, wantAlert bool, originRate float64, viewerRates ...float64) {
 		simulate(t, 0, func(l *testLink) {
 			const size, chunk = 60 * mbit, mbit / 4
-			ctx, seg := l.t.Context(), Segment{"/a", "/a", "/a", 10 * time.Second, 10 * time.Second}
+			ctx, seg := l.t.Context(), proxy.LiveSegment{
+				Rendition: "/a", Title: "/a", Path: "/a", Duration: 10 * time.Second, Interval: 10 * time.Second,
+			}
 			for _, rate := range viewerRates {
 				l.wg.Go(func() {
 					for ctx.Err() == nil {
 						next := time.Now().Add(seg.Interval)
-						body, _ := l.get(&Demand{Segment: seg}, size, originRate)
+						body, _ := l.get(&proxy.Demand{Segment: seg}, size, originRate)
 						for range int(size / chunk) {
 							io.CopyN(io.Discard, body, chunk)
 							proxy.Sleep(ctx, time.Duration(chunk/mbit/rate*float64(time.Second)))
@@ -289,7 +291,7 @@ func TestStreamsOfAnotherProcessCount(t *testing.T) {
 				sibling.Exchange(old.LiveBytes())
 			}
 		})
-		l.wantRates(map[*meter]float64{l.download(new(Demand)): 2})
+		l.wantRates(map[*meter]float64{l.download(new(proxy.Demand)): 2})
 		l.wantRefusal("a new stream", l.pull("/b", 4, nil).AwaitVerdict(l.t.Context()), true)
 	})
 }

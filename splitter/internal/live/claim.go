@@ -18,17 +18,11 @@ import (
 // An edge that has stood in for StandInDelay for one that does not respond takes a rank just below that edge's. If that
 // edge returns, it is the one with the duplicate, whatever its release, and the stream stays where it is.
 
-// StandInDelay lets an edge that has only paused keep its streams, because some players stall at any change of the
-// packager. With the second that it takes to exclude an edge, and segments of 2 s, HLS players wait for under 5 s.
+// StandInDelay lets an edge that has only paused keep its pulls, and with them the HLS playlists that have no spare.
 const StandInDelay = 1300 * time.Millisecond
 
-const (
-	// pinnedRank is the rank of a pull that cannot move. No stand-in outranks it, since the origin would then keep two
-	// sessions.
-	pinnedRank = 1
-	// leavingRank is added to the rank of a claim whose edge is shutting down.
-	leavingRank = 1 << 62
-)
+// leavingRank is added to the rank of a claim whose edge is shutting down.
+const leavingRank = 1 << 62
 
 // A claim is a feed's announcement. Its zero value means none.
 type claim struct {
@@ -50,9 +44,7 @@ func (f *Feed) updateClaim() {
 	case f.Directory == nil:
 	case f.state == Ended, f.state == Up && f.origin.IsPeer:
 		rank = 0
-	case f.state == Up && f.origin.IsPinned:
-		rank = pinnedRank
-	case f.state == Up && (rank <= pinnedRank || old.isGivenUp):
+	case f.state == Up && (rank == 0 || old.isGivenUp):
 		rank = uint64(time.Now().UnixMilli())
 		if f.FailedRank() != 0 && !f.origin.IsInput { // for inputs, see Outrank
 			time.AfterFunc(StandInDelay, f.keepStream)
@@ -107,7 +99,7 @@ func (f *Feed) keepStream() {
 func (f *Feed) Outrank(failed uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if failed > pinnedRank+1 && failed <= f.claim.rank && f.claim.rank&leavingRank == 0 {
+	if failed > 1 && failed <= f.claim.rank && f.claim.rank&leavingRank == 0 {
 		f.setRank(failed - 1)
 	}
 }
@@ -211,20 +203,6 @@ func (r *Registry) updateClaims() {
 		f.updateClaim()
 		f.mu.Unlock()
 	}
-}
-
-// NeedsExactMove reports whether a planned change of the feed's source must neither lose nor repeat a frame. A
-// recording would keep the flaw. A ladder would fail over during a gap, and each repeat would shift its lip sync.
-func (f *Feed) NeedsExactMove() bool { return f.IsRecorded() || f.isMember() }
-
-// AwaitNewProcess waits until the new process of an upgrade has taken over the state of the outputs that have viewers
-// or are recorded, and has its own sessions for the feeds that need an exact move. It waits for successorTimeout at
-// most.
-func (r *Registry) AwaitNewProcess(ctx context.Context) {
-	isNewProcess := func(v Viewer) bool { return v.Status().Transport == "tcp" } // all other connections have ended
-	r.awaitSuccessors(ctx, func(f *Feed) bool {
-		return f.awaitsSuccessor() || f.NeedsExactMove() && slices.ContainsFunc(f.Viewers(), isNewProcess)
-	})
 }
 
 func (r *Registry) awaitSuccessors(ctx context.Context, isPending func(*Feed) bool) {

@@ -10,7 +10,6 @@ import (
 	"strings"
 
 	"weir/proxy"
-	"weir/proxy/policy/search"
 )
 
 // A Connect is what an RTMP origin gets in the connect command, beyond what follows from a stream's path. The origin
@@ -66,7 +65,7 @@ func (k StreamKey) Connect() Connect {
 	return c
 }
 
-// HasConnect reports whether the Connect in k is not zero. Older releases would take it for a part of the stream name.
+// HasConnect reports whether the Connect in k is not zero.
 func (k StreamKey) HasConnect() bool { return connectParameters.Has(k.Query) }
 
 // An RTMPRequest is the proxy.Viewer.Request of an RTMP client that has split its URL in another way than a zero
@@ -123,10 +122,7 @@ func HostName(v *proxy.Viewer) string {
 }
 
 // PullsOverRTMP reports whether the origins of path include an RTMP server.
-func (r *Registry) PullsOverRTMP(path string) bool {
-	pools, ok := r.origins.(search.RTMPPools)
-	return ok && pools.PullsOverRTMP(path)
-}
+func (r *Registry) PullsOverRTMP(path string) bool { return r.origins.PullsOverRTMP(path) }
 
 // ViewerKey is KeyOf for the request of v, with its Connect if the stream may come from an RTMP origin. The key is
 // guarded if v has a credential that a rule declares.
@@ -163,7 +159,7 @@ func (k StreamKey) CheckRTMP() error {
 	case ambiguousPath.MatchString(k.Path):
 		return errors.New("the path has #, a double escape, or a misplaced _definst_ or ...vhost..., which an RTMP " +
 			"origin may take for another path")
-	case !isValid: // an older edge passes on the parameters that its viewer has made up
+	case !isValid:
 		return errors.New("invalid application or host name")
 	case c.NameSegments != 1 && strings.ContainsAny(c.AppSuffix, "?."): // SRS extends the query to the last slash
 		return errors.New("the stream name has a slash, which is ambiguous after an application with a query")

@@ -83,7 +83,6 @@ func TestEndedStreamsGiveTheirLabelsBack(t *testing.T) {
 
 // configuredSources is an upstream with only these sources.
 type configuredSources struct {
-	proxy.Upstream
 	proxy.NoOrigins
 	paths []string
 }
@@ -95,7 +94,7 @@ func (s *configuredSources) Source(path string) bool { return slices.Contains(s.
 func TestRemovedSourcesGiveTheirLabelsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		reg, sources := prometheus.NewPedanticRegistry(), &configuredSources{paths: []string{"/cam"}}
-		r := livetest.NewRegistry(t, live.RegistryConfig{Metrics: reg, Upstream: sources}, livetest.NoBatch)
+		r := livetest.NewRegistry(t, live.RegistryConfig{Metrics: reg, Origins: sources}, livetest.NoBatch)
 		r.Counters("/cam").Sent(7)
 		const n = 2 * proxy.MaxLabelValues
 		for i := range n {

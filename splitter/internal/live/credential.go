@@ -22,8 +22,9 @@ const (
 
 var markers = proxy.QueryFilter{guardedMarker, personalMarker}
 
-// CredentialHeader must be in another edge's request for a key with a marker, since older releases pass on any query
-// of a viewer. No release passes on a viewer's X-Forwarded-* headers. In RTSP, the value is an encoded Credential.
+// CredentialHeader must be in another edge's request for a key with a marker, since a viewer can put that in a
+// query. No edge passes on a viewer's X-Forwarded-* headers. In RTSP, the value is an encoded Credential.
+// With any other key, the header marks the request as a check.
 const CredentialHeader = "X-Forwarded-Credential"
 
 // cutMarker returns k without its marker, and the marker or "".
@@ -131,12 +132,17 @@ func declaredHeader(v *proxy.Viewer, rule *httprule.Credentials) string {
 	return values.Encode()
 }
 
-// CredentialRule returns the credentials that -rule declares for the stream at path, or nil.
-func (r *Registry) CredentialRule(path string) *httprule.Credentials {
+// rulesOf returns the values of -rule that apply to the stream at path.
+func (r *Registry) rulesOf(path string) httprule.Chain {
 	if r.cfg.Rules == nil {
 		return nil
 	}
-	return r.cfg.Rules().AppendMatches(nil, path).Credentials()
+	return r.cfg.Rules().AppendMatches(nil, path)
+}
+
+// CredentialRule returns the credentials that -rule declares for the stream at path, or nil.
+func (r *Registry) CredentialRule(path string) *httprule.Credentials {
+	return r.rulesOf(path).Credentials()
 }
 
 // CredentialOf returns the credential of a viewer of k. Only that of a guarded key has headers and an address.

@@ -57,21 +57,22 @@ type Feed struct {
 	isAwaited   atomic.Bool   // likewise
 	isSilent    atomic.Bool   // see SetSilent
 	ladder      atomic.Pointer[Ladder]
-	peerHistory atomic.Pointer[flow.Reader]   // see TakePeerHistory
+	spareRank   atomic.Uint64                 // see AnnounceSpare
 	demand      [len(extraKinds)]atomic.Int32 // see UseTracks
 	variants    [MaxRenditions]atomic.Int32   // see UseVariant
 	substituted atomic.Bool                   // see SetSubstituted
 	direct      atomic.Bool                   // see IsDirect
 	isOver      atomic.Bool                   // see SetOver
 	isMerging   atomic.Bool                   // see BeginMerge
-	lost        atomic.Uint64                 // packets lost upstream
-	collected   ingestCounters                // what Counters includes so far; guarded by streamMetricsCollector.mu
-	outputs     sync.Map                      // Output by *OutputKind
+	release     release
+	lost        atomic.Uint64  // packets lost upstream
+	collected   ingestCounters // what Counters includes so far; guarded by streamMetricsCollector.mu
+	outputs     sync.Map       // Output by *OutputKind
 	demux       tsDemux
 	warnings    recentWarnings
 	tracks      trackInfoCache
 	loops       loopDetector
-	hasLink     bool // see linkQuery
+	hasToken    bool // see mayHaveToken
 	needsQuery  bool // see feedOpenRequest
 
 	uplink      *uplink.Stream
@@ -80,6 +81,9 @@ type Feed struct {
 	stopPull    context.CancelFunc
 
 	lastMedia, lastVideo moment.Time // see ObserveMedia
+
+	waivedUntil moment.Time // see WaiveListenerChecks
+	recheckedAt moment.Time // when an origin last answered a recheck
 
 	mu           sync.Mutex
 	state        FeedState
@@ -106,7 +110,8 @@ type Origin struct {
 
 	IsBackup   bool // a backup encoder or URL
 	UsesUplink bool // it is an -origin or a -source
-	IsPinned   bool // see proxy.Link.IsPinned
+
+	Redirector string // the origin that the pull asked first, if that has redirected it
 }
 
 // newUnlistedFeed returns a feed that serves only to ask upstream about k.
@@ -148,7 +153,8 @@ func newFeed(r *Registry, req feedOpenRequest) *Feed {
 	if !f.IsInput() {
 		f.labels = r.sourceConfig(f.Path).TrackOptions
 	}
-	f.Progress, f.hasLink = r.beginPull(f), f.linkQuery() != ""
+	f.Progress = r.beginPull(f)
+	f.hasToken = f.mayHaveToken()
 	f.LoginRefusedAt, _ = r.negative.demanded.Peek(f.Path)
 	f.direct.Store(req.forPeer || req.isTentative)
 	f.demux.feed, f.loops.id = f, newHopID()
@@ -231,7 +237,6 @@ func (f *Feed) MarkUp(from Origin) {
 
 // MarkAway records that the feed has lost its source. Its viewers stay connected.
 func (f *Feed) MarkAway() {
-	f.keepPeerHistory()
 	f.Flow.SourceLost()
 	f.mu.Lock()
 	f.setState(Away, Origin{IsPeer: f.origin.IsPeer, IsInput: f.origin.IsInput})

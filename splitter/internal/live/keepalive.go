@@ -30,7 +30,7 @@ func (r *Registry) KeepAlive(ctx context.Context, path string) {
 	var keptTarget string      // what kept is pulled from
 	var keptClaim proxy.Holder // the edge that kept is pulled through
 	var retryAt time.Time
-	for ; ctx.Err() == nil; proxy.Sleep(ctx, DefaultJoinGrace/2) {
+	for ; ctx.Err() == nil; proxy.Sleep(ctx, keepAliveDelay()) {
 		target := r.pullTarget(path)
 		switch isChanged := target != keptTarget; {
 		case isChanged && kept != nil && kept.State() == Up, !isChanged && time.Now().Before(retryAt):
@@ -50,6 +50,13 @@ func (r *Registry) KeepAlive(ctx context.Context, path string) {
 			retryAt = time.Now().Add(refusedPollInterval)
 		}
 	}
+}
+
+// keepAliveDelay returns the time until the next round of KeepAlive. It ends on a grid, so that many sources share a few
+// wake-ups, which cost more than their rounds.
+func keepAliveDelay() time.Duration {
+	const grid = 100 * time.Millisecond
+	return DefaultJoinGrace/2 - time.Duration(time.Now().UnixNano())%grid
 }
 
 // pullTarget returns the URLs and options of the source at path, without those that only describe it.

@@ -85,8 +85,7 @@ func (r *Registry) ignoresQuery(path string) bool {
 	return isConfigured || r.cfg.Publishing.IgnoresQuery(path)
 }
 
-// These begin the ID of a key with a Connect or a marker. A viewer of an older release could make that claim any ID
-// that begins with a path.
+// These begin the ID of a key with a Connect or a marker. A viewer's path and query cannot form such an ID.
 const connectPrefix, credentialPrefix = "connect:", "credential:"
 
 // ID returns the key as one string, which is the same on every edge.

@@ -17,15 +17,14 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// A listUpstream has one channel list, which allows one pull and has every path.
-type listUpstream struct {
-	proxy.Upstream
+// A listOrigins has one channel list, which allows one pull and has every path.
+type listOrigins struct {
 	proxy.NoOrigins
 	live.NoCatalog
 }
 
-func (listUpstream) Source(string) bool        { return true }
-func (listUpstream) ListOf(string) source.List { return source.List{Path: "/", MaxPulls: 1} }
+func (listOrigins) Source(string) bool        { return true }
+func (listOrigins) ListOf(string) source.List { return source.List{Path: "/", MaxPulls: 1} }
 
 func TestListLimitsPulls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -42,7 +41,9 @@ func TestListLimitsPulls(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}
-		r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: listUpstream{}, Pull: pull, Linger: time.Hour}, nil)
+		r := livetest.NewRegistry(t, live.RegistryConfig{
+			Origins: listOrigins{}, Catalog: listOrigins{}, Pull: pull, Linger: time.Hour,
+		}, nil)
 		open := func(path string, within time.Duration) (*live.Feed, error) {
 			ctx, cancel := context.WithTimeout(t.Context(), within)
 			defer cancel()
@@ -94,7 +95,9 @@ func TestVariantSharesSlotOfChannel(t *testing.T) {
 			<-ctx.Done()
 			return nil
 		}
-		r = livetest.NewRegistry(t, live.RegistryConfig{Upstream: listUpstream{}, Pull: pull, Linger: time.Hour}, nil)
+		r = livetest.NewRegistry(t, live.RegistryConfig{
+			Origins: listOrigins{}, Catalog: listOrigins{}, Pull: pull, Linger: time.Hour,
+		}, nil)
 		variant, err := r.Open(t.Context(), live.StreamKey{Path: "/one", Query: "height=360"})
 		proxytest.Must(t, err)
 		viewer := &livetest.IdleViewer{}
@@ -109,10 +112,10 @@ func TestVariantSharesSlotOfChannel(t *testing.T) {
 	})
 }
 
-// A sourceUpstream has a configured source at every path.
-type sourceUpstream struct{ listUpstream }
+// A sourceOrigins has a configured source at every path.
+type sourceOrigins struct{ listOrigins }
 
-func (sourceUpstream) ListOf(string) source.List { return source.List{} }
+func (sourceOrigins) ListOf(string) source.List { return source.List{} }
 
 func TestPreviewsOfSourcesCountTowardTheQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -122,7 +125,9 @@ func TestPreviewsOfSourcesCountTowardTheQuota(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		}
-		r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: sourceUpstream{}, Pull: pull}, nil)
+		r := livetest.NewRegistry(t, live.RegistryConfig{
+			Origins: sourceOrigins{}, Catalog: sourceOrigins{}, Pull: pull,
+		}, nil)
 		errs := make(chan error, 49)
 		for i := range cap(errs) {
 			go func() {

@@ -1,6 +1,7 @@
 package live
 
 import (
+	"strconv"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -13,8 +14,13 @@ import (
 type Metrics struct {
 	Slow prometheus.Counter // viewers disconnected by a write timeout
 
-	pulls, jumps prometheus.Counter
-	refused      *prometheus.CounterVec
+	pulls, jumps             prometheus.Counter
+	refused, packagerChanges *prometheus.CounterVec
+}
+
+// CountPackagerChange counts a stream whose HLS and DASH this process has taken over.
+func (m *Metrics) CountPackagerChange(isSeamless bool) {
+	m.packagerChanges.WithLabelValues(strconv.FormatBool(isSeamless)).Inc()
 }
 
 // CountRefused counts a refused request.
@@ -35,7 +41,12 @@ func (r *Registry) registerMetrics() {
 		pulls:   auto.NewCounter(counter("pulls_total", "Pulls that started to play, including reconnects.")),
 		jumps:   auto.NewCounter(counter("jumps_total", "Times a slow viewer skipped to the newest keyframe.")),
 		refused: auto.NewCounterVec(counter("refused_total", "Requests refused."), []string{"reason"}),
+		packagerChanges: auto.NewCounterVec(counter("packager_changes_total",
+			"Streams whose HLS and DASH this process has taken over, by whether it has continued them frame by frame."),
+			[]string{"seamless"}),
 	}
+	r.Metrics.packagerChanges.WithLabelValues("true")
+	r.Metrics.packagerChanges.WithLabelValues("false")
 	r.paths = &streamMetricsCollector{
 		reg: r, byLabel: map[string]*StreamCounters{}, limited: map[string]*StreamCounters{},
 	}

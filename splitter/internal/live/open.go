@@ -32,6 +32,9 @@ func (r *Registry) openForPeer(ctx context.Context, v *proxy.Viewer, k StreamKey
 	if named := (StreamKey{k.Path, v.Query}); named.isInternal() {
 		k = named // KeyOf never returns one
 	}
+	if headerOf(v, ExclusiveHeader) != "" {
+		r.exclusive.Add(k.Path, struct{}{})
+	}
 	// This process would ask the new one for a feed that it lacks. That one would then stop borrowing the path's other
 	// feeds, and pull each a second time.
 	if v.NewProcess && r.lookup(k) == nil && slices.ContainsFunc(r.AtPath(k.Path), (*Feed).HasCredential) {
@@ -41,7 +44,11 @@ func (r *Registry) openForPeer(ctx context.Context, v *proxy.Viewer, k StreamKey
 	if k.HasCredential() && !ok {
 		return nil, &proxy.Refusal{Reason: proxy.PeerChain}
 	}
-	return r.openWith(ctx, v, k, c)
+	f, err := r.openWith(ctx, v, k, c)
+	if err == nil && k.IsResponse() && c.addr.IsValid() { // another edge checks a listener
+		err = f.CheckListener(ctx, c.addr)
+	}
+	return f, err
 }
 
 // openGuarded checks v before it touches the feed, so that a stranger can neither start, fail nor prolong a pull.

@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/splitter/internal/media/flow"
 )
 
 const (
@@ -16,8 +15,6 @@ const (
 	lossNoticeDelay = 200 * time.Millisecond
 	// reconnectTimeout is how long WaitReconnected waits.
 	reconnectTimeout = 10 * time.Second
-	// peerHistoryTTL is how long the history outlasts the loss of a peer. HLS players reload their playlist sooner.
-	peerHistoryTTL = 3 * time.Second
 )
 
 // OwnerKey returns the key by which the cluster assigns a path to an edge (proxy.Peers.Owner).
@@ -42,21 +39,6 @@ func (f *Feed) HasLostPeer() bool {
 	state, from, _ := f.watchState()
 	return state == Away && from.IsPeer
 }
-
-// keepPeerHistory is called before the flow loses its source, and with that its history. If the source is a peer, this
-// edge may have to package the stream for the players of other edges.
-func (f *Feed) keepPeerHistory() {
-	if f.Peer() == "" || f.IsInput() {
-		return
-	}
-	r := new(f.Flow.NewHistoryReader())
-	f.peerHistory.Store(r)
-	time.AfterFunc(peerHistoryTTL, func() { f.peerHistory.CompareAndSwap(r, nil) })
-}
-
-// TakePeerHistory returns, once, a reader at the history that Flow had when it has just lost a peer. Otherwise it
-// returns nil.
-func (f *Feed) TakePeerHistory() *flow.Reader { return f.peerHistory.Swap(nil) }
 
 // IsUpFromOrigin reports whether a source is playing, and is not another edge.
 func (f *Feed) IsUpFromOrigin() bool {
@@ -112,7 +94,7 @@ func (f *Feed) canServePeer(ctx context.Context) bool {
 			return false
 		}
 		f.direct.Store(true)
-		if state != Away || !proxy.Wait(ctx, changed) {
+		if state != Away || f.MustRelease() || !proxy.Wait(ctx, changed) {
 			return state == Up && !f.isMerging.Load()
 		}
 	}

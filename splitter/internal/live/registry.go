@@ -26,6 +26,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/source"
 	"weir/proxy/monitor/stream"
+	"weir/proxy/sys/hashlru"
 	"weir/proxy/traffic/httprule"
 	"weir/proxy/traffic/uplink"
 	"weir/splitter/internal/media/ffmpeg"
@@ -43,6 +44,7 @@ type RegistryConfig struct {
 
 	Pull     PullFunc
 	Check    CheckFunc // nil lets a pull admit viewers for as long as it lasts
+	Recheck  CheckFunc // asks only the server that an open feed is pulled from; must be set with Check
 	Pool     *flow.FanoutPool
 	Upstream proxy.Upstream
 	Peers    proxy.Peers
@@ -92,7 +94,8 @@ type Registry struct {
 	allowances *preAdmissionLimits
 	negative   negativeCache
 	verdicts   *verdictSet
-	proxied    sync.Map // of *originConn; see CountProxied
+	exclusive  *hashlru.Map[string, struct{}] // by path; see MarkExclusive
+	proxied    sync.Map                       // of *originConn; see CountProxied
 	slots      pullSlots
 	omissions  OmissionFunc // may be nil
 	providers  []StatusProvider
@@ -122,7 +125,7 @@ func NewRegistry(cfg RegistryConfig) *Registry {
 		JoinGrace: DefaultJoinGrace, cfg: cfg, origins: cfg.Origins, allowances: newAllowances(),
 		catalog: cfg.Catalog, uplink: cmp.Or(cfg.Uplink, uplink.New()),
 		negative: newNegativeCache(), start: make(chan *Feed), draining: make(chan struct{}),
-		feeds: map[string][]*Feed{}, States: trackerOf(cfg),
+		feeds: map[string][]*Feed{}, States: trackerOf(cfg), exclusive: hashlru.New[string, struct{}](maxExclusive),
 		verdicts: newVerdictSet(), checks: make(chan func(context.Context)), stopped: make(chan struct{}),
 	}
 	r.HandoverTimeout, r.slots.holders = handoverTimeout, map[string][]pullSlot{}
@@ -180,6 +183,7 @@ func (r *Registry) OpenForPreview(ctx context.Context, v *proxy.Viewer, k Stream
 func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, req feedOpenRequest) (*Feed, error) {
 	isEdge := v.Peer && !v.OldProcess // no edge dials an old process, so it closes no loop
 	req.forPeer, req.via = isEdge, v.Via
+	req.isTentative = v.IsTentative && !req.IsResponse()
 	f, err := r.open(ctx, req)
 	if err == nil && f.IsGuarded() && (v.Peer || !f.isPlaying(v)) { // a player's renewals offer its credential
 		f.offerCredential(req.credential)
@@ -192,7 +196,7 @@ func (r *Registry) openReserved(ctx context.Context, v *proxy.Viewer, req feedOp
 		err = &proxy.Refusal{Reason: proxy.PeerChain}
 	case f.isOrphaned():
 		err = &proxy.Refusal{Reason: proxy.NoOrigin}
-	case f.hasLink:
+	case !f.IsGuarded():
 		err = f.CheckViewer(ctx, v)
 	}
 	return f, err
@@ -207,7 +211,7 @@ type feedOpenRequest struct {
 
 	credential  Credential // of a new feed whose key has a marker
 	needsQuery  bool       // the origin refuses the bare name
-	isTentative bool       // see WithTentative
+	isTentative bool       // see proxy.Viewer.IsTentative
 }
 
 func (req feedOpenRequest) queryLimit() int {
@@ -218,7 +222,6 @@ func (req feedOpenRequest) queryLimit() int {
 }
 
 func (r *Registry) open(ctx context.Context, req feedOpenRequest) (*Feed, error) {
-	req.isTentative = isTentative(ctx) && !req.IsResponse()
 	f, isNew, err := r.acquire(ctx, req)
 	if !isNew && req.allowance != nil {
 		req.allowance()

@@ -25,7 +25,7 @@ func (r *Registry) AwaitFor(ctx context.Context, v *proxy.Viewer, k StreamKey) (
 	waiting, cancel := context.WithTimeout(ctx, r.cfg.EarlyTimeout)
 	defer cancel()
 	f, err := r.OpenFor(ctx, v, k)
-	for errors.Is(err, ErrNotSent) && !isTentative(ctx) {
+	for errors.Is(err, ErrNotSent) && !v.IsTentative {
 		silent := k
 		if f != nil { // it may be the viewer's personal one
 			silent = f.StreamKey
@@ -59,24 +59,13 @@ func (r *Registry) awaitStart(ctx context.Context, v *proxy.Viewer, k StreamKey)
 	return ctx.Err() == nil
 }
 
-type tentativeKey struct{}
-
-// WithTentative marks a request that may just be for a file which an HTTP origin lacks. Unlike other viewers, it does
-// not wait for a silent RTMP origin to get the stream. A feed that it starts bypasses the owner of the path, which
-// could not report the silence.
-func WithTentative(ctx context.Context) context.Context {
-	return context.WithValue(ctx, tentativeKey{}, true)
-}
-
-func isTentative(ctx context.Context) bool { return ctx.Value(tentativeKey{}) != nil }
-
 // OverlapOf is that of search.RTMPPools.
 func (r *Registry) OverlapOf(req *http.Request, stream string) search.Overlap {
-	if pools, ok := r.origins.(search.RTMPPools); ok {
-		return pools.OverlapOf(req, stream)
-	}
-	return search.NoOverlap
+	return r.origins.OverlapOf(req, stream)
 }
+
+// IsLocal is that of proxy.Origins.
+func (r *Registry) IsLocal(path string) bool { return r.origins.IsLocal(path) }
 
 // NoteSilence refuses the tentative requests for a feed that is opening, and reports whether there has been any other.
 // Only the PullFunc may call it.

@@ -8,6 +8,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/format/sdp"
+	"weir/splitter/internal/format/mpegts/tsrtp"
 )
 
 // A Source is the input interface: one connection that delivers a stream as RTP. Its owner calls Run at most once, and
@@ -20,6 +21,25 @@ type Source interface {
 	// done or the stream ends, always with an error that says why.
 	Run(ctx context.Context, to Sink) error
 	Close()
+	// Features returns what else the source can do. The result never changes.
+	Features() SourceFeatures
+}
+
+// SourceFeatures are the abilities that only some sources have. Each field may be nil.
+type SourceFeatures struct {
+	Handshake HandshakeSource
+	Resumable ResumableSource
+	Buffering BufferingSource
+	Probing   ProbingSource
+	TS        tsrtp.TSSource
+
+	// Hijack gives up the source's connection to the next mode, if the stream turns out to be a recording. The caller
+	// fills in the result's Link and Query, and does not call Close. If the result is nil, it must still call Close.
+	Hijack func() *proxy.DescribeResult
+	// Missing describes the tracks that the source omits and the reason, or returns "" if there are none.
+	Missing func() string
+	// LastProgress returns when bytes of an overdue segment last arrived, if the source delivers only whole ones.
+	LastProgress func() time.Time
 }
 
 // ExpectedTracks are the tracks that a stream has had. If one of them starts late on a new connection, the source
@@ -76,24 +96,10 @@ const (
 	TransportAuto Transport = "auto" // UDP, and TCP if that fails
 )
 
-// A HijackableSource is a Source whose connection the next mode can take over, if the stream turns out to be a
-// recording.
-type HijackableSource interface {
-	// Hijack gives up the source's connection, and returns it. The caller fills in the result's Link and Query, and
-	// does not call Close. If Hijack returns nil, the caller must still call Close.
-	Hijack() *proxy.DescribeResult
-}
-
 // A ResumableSource is a Source that can resume where the previous connection stopped, so that no media is repeated.
 type ResumableSource interface {
 	// Follow makes the source continue where previous stopped. It is called before Run, and previous may be nil.
 	Follow(previous ResumableSource)
-}
-
-// A TrackOmittingSource is a Source that may omit tracks of the stream.
-type TrackOmittingSource interface {
-	// Missing describes the omitted tracks and the reason, or returns "" if there are none.
-	Missing() string
 }
 
 // A BufferingSource is a Source whose transport may hold media back for a bounded time, in order to repair losses.
@@ -104,17 +110,8 @@ type BufferingSource interface {
 	LastArrival() time.Time
 }
 
-// IsBuffering reports whether s is a BufferingSource that pauses.
-func IsBuffering(s Source) bool {
-	b, ok := s.(BufferingSource)
-	return ok && b.IsBuffering()
-}
-
-// A SegmentedSource is a Source that delivers nothing of a segment until it has all of it.
-type SegmentedSource interface {
-	// LastProgress returns when bytes of an overdue segment last arrived.
-	LastProgress() time.Time
-}
+// IsBuffering reports whether the source is a BufferingSource that pauses.
+func (f *SourceFeatures) IsBuffering() bool { return f.Buffering != nil && f.Buffering.IsBuffering() }
 
 // A ProbingSource is a Source that sends requests to a peer edge in the pauses between bursts.
 type ProbingSource interface {
@@ -149,6 +146,8 @@ type OpenSourceOptions struct {
 	LostOrigin string
 	// RefuseRelay makes a peer edge that has the stream from another edge count as a failure. It may have it from here.
 	RefuseRelay bool
+	// IsExclusive makes a request to a peer edge carry ExclusiveHeader.
+	IsExclusive bool
 	// HasAlternative reports whether another origin could serve the stream now.
 	HasAlternative func() bool
 	// Draining is notified if the server wants the session to move. If it is nil, Run returns ErrOriginDraining.

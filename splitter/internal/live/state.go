@@ -74,6 +74,7 @@ func (f *Feed) running() stream.ActiveStream {
 		r.Status.State, r.Status.Reason = stream.Idle, ""
 	} else if f.IsOpen() {
 		r.Problem, _ = f.problems()
+		r.Packaging = f.packaging()
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()

@@ -31,6 +31,7 @@ func (f *Feed) Stats() stream.Stats {
 		s.Tracks = s.Adjust(f.TrackInfo())
 	}
 	s.Title, s.LostPackets = f.Flow.Title(), f.LostPackets()
+	s.Packaging = f.packaging()
 	problem, warnings := f.problems()
 	if problem != "" {
 		s.Warnings = []string{problem}

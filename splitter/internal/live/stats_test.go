@@ -3,11 +3,13 @@ package live_test
 import (
 	"context"
 	"encoding/binary"
+	"reflect"
 	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/live"
@@ -62,4 +64,32 @@ func TestBitRateIsMeasuredInMediaTime(t *testing.T) {
 			}
 		})
 	}
+}
+
+// A packagedOutput reports a packager and its spares, as the HLS output does in a cluster.
+type packagedOutput struct{}
+
+func (packagedOutput) Close(context.Context) {}
+
+func (packagedOutput) AddFeedStatus(st *live.FeedStatus) {
+	st.Packager = "edge b"
+	st.Spares = []string{"edge c", "edge a"}
+}
+
+func TestRunningStreamNamesItsPackagerAndSpares(t *testing.T) {
+	r := livetest.NewRegistry(t, live.RegistryConfig{}, nil)
+	f, _ := livetest.CameraFeed(t, r, time.Now())
+	expect := func(want stream.Packaging) {
+		t.Helper()
+		running := r.Running()[0]
+		for _, got := range []stream.Packaging{running.Packaging, running.Stats().Packaging} {
+			if !reflect.DeepEqual(got, want) {
+				t.Errorf("%+v, want %+v", got, want)
+			}
+		}
+	}
+	expect(stream.Packaging{})
+	kind := live.OutputKind[packagedOutput]{New: func(*live.Feed) packagedOutput { return packagedOutput{} }}
+	kind.Of(f)
+	expect(stream.Packaging{Packager: "b", Spares: []string{"a", "c"}})
 }

@@ -47,6 +47,10 @@ type FeedStatus struct {
 	Problem  string   `json:"problem,omitempty"`  // why HTTP outputs cannot use the media that arrives
 	Warnings []string `json:"warnings,omitempty"` // tracks that outputs leave out
 
+	// These fields are set only in a cluster, for a stream that is packaged. They name edges as proxy.Holder does.
+	Packager string   `json:"packager,omitempty"` // the edge that packages the stream's HLS and DASH
+	Spares   []string `json:"spares,omitempty"`   // edges that can continue at once if the packager fails
+
 	// These fields are set only for VOD assets and their channels.
 	PositionS *float64 `json:"position_s,omitempty"` // a channel's position in its current asset
 	Saved     int      `json:"saved,omitempty"`      // upstream sessions saved by sharing
@@ -149,13 +153,36 @@ func (f *Feed) Status() FeedStatus {
 	st.Tracks, st.Title = TrackList(f.SDP.Media), f.Flow.Title()
 	st.InBytes, st.InLost = f.Flow.BytesReceived(), f.LostPackets()
 	st.Problem, st.Warnings = f.problems()
-	for _, out := range f.allOutputs() {
-		if p, ok := out.(FeedStatusProvider); ok {
-			p.AddFeedStatus(&st)
-		}
-	}
+	f.addOutputStatus(&st)
 	return st
 }
+
+func (f *Feed) addOutputStatus(st *FeedStatus) {
+	st.Spares = f.Spares()
+	if h, ok := f.PreferredHolder(); ok && len(st.Spares) > 0 { // this edge may have no HLS output
+		st.Packager = h.Edge
+	}
+	for _, out := range f.allOutputs() {
+		if p, ok := out.(FeedStatusProvider); ok {
+			p.AddFeedStatus(st)
+		}
+	}
+}
+
+// packaging returns the packager and the spares that the outputs of an open feed report.
+func (f *Feed) packaging() stream.Packaging {
+	var st FeedStatus
+	f.addOutputStatus(&st)
+	p := stream.Packaging{Packager: nodeName(st.Packager)}
+	for _, edge := range st.Spares {
+		p.Spares = append(p.Spares, nodeName(edge))
+	}
+	slices.Sort(p.Spares)
+	return p
+}
+
+// nodeName converts an edge's name in proxy.Holder to its -cluster.name.
+func nodeName(edge string) string { return strings.TrimPrefix(edge, "edge ") }
 
 // MaxListedViewers is the most viewers that a FeedStatus lists.
 const MaxListedViewers = 100

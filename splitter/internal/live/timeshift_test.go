@@ -50,7 +50,8 @@ func (u *claimedUpstream) AllHolders(string) []proxy.Holder {
 
 func timeshiftRegistry(t *testing.T, u *claimedUpstream, rules, ladders string) *live.Registry {
 	r := livetest.NewRegistry(t, live.RegistryConfig{
-		Upstream: u, LinearChannels: []string{"/tv/loop", "/loop"},
+		Upstream: u, Origins: u, Catalog: u, Neighbors: proxy.Neighbors{Directory: u, Membership: u},
+		LinearChannels: []string{"/tv/loop", "/loop"},
 		Pull: func(ctx context.Context, f *live.Feed) error {
 			f.Attach(proxytest.ParseSDP(t, proxytest.SDPVideoAudio))
 			f.MarkUp(live.Origin{})

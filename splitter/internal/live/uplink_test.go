@@ -22,8 +22,6 @@ type narrowUpstream struct {
 	pulls atomic.Int64
 }
 
-func (u *narrowUpstream) Uplink() *uplink.Scheduler { return u.link }
-
 func (u *narrowUpstream) pull(ctx context.Context, t *testing.T, f *live.Feed) error {
 	if err := f.AdmitPull(ctx); err != nil {
 		return err
@@ -50,7 +48,9 @@ func TestPullsShareANarrowLink(t *testing.T) {
 			u, viewer := &narrowUpstream{link: uplink.New()}, &livetest.IdleViewer{}
 			u.link.SetBandwidth(bandwidth)
 			pull := func(ctx context.Context, f *live.Feed) error { return u.pull(ctx, t, f) }
-			r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: u, Pull: pull, Linger: time.Hour}, nil)
+			r := livetest.NewRegistry(t, live.RegistryConfig{
+				Upstream: u, Origins: u, Uplink: u.link, Pull: pull, Linger: time.Hour,
+			}, nil)
 			watch := func(path string) (*live.Feed, error) {
 				defer time.Sleep(5 * time.Second)
 				f, err := r.Open(t.Context(), live.StreamKey{Path: path})

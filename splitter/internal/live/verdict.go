@@ -14,12 +14,13 @@ import (
 
 // An origin's verdict admits viewers only for a while. The registry then asks again, on a connection of its own, so
 // that the pull and its viewers continue whatever the answer is. A guarded feed needs a verdict for each viewer. Any
-// other feed whose query may be a credential has one for that link, which all its viewers share.
+// other feed whose query may be a credential has one for that link, which all its viewers share. The remaining feeds
+// of an -origin, and the listeners of an endless response, need only not be refused; see recheck.go.
 
 const (
 	// VerdictTTL is how long an origin's acceptance or refusal of a link stands.
 	VerdictTTL = verdict.TTL
-	// UnlimitedTTL is that of a link which the origin or a rule has declared public.
+	// UnlimitedTTL is that of a link which the origin has declared public.
 	UnlimitedTTL = 365 * 24 * time.Hour
 	// VerdictHeader says in RTSP and HTTP responses how much longer the verdict stands, so that another edge or a lower
 	// tier does not start a VerdictTTL of its own. Its value is a time.Duration.
@@ -62,6 +63,7 @@ type question struct {
 	key        StreamKey
 	credential Credential
 	feed       *Feed // nil unless one is open
+	isRecheck  bool  // only a refusal counts; see recheck.go
 }
 
 // A check is one call of the CheckFunc, which all waiting viewers share.
@@ -72,42 +74,44 @@ type check struct {
 }
 
 func guardedQuestion(k StreamKey, c Credential, f *Feed) question {
-	return question{verdict.Key{Addr: c.addr, Credentials: c.header + "?" + c.key.Query, Scope: k.ID()}, k, c, f}
+	id := verdict.Key{Addr: c.addr, Credentials: c.header + "?" + c.key.Query, Scope: k.ID()}
+	return question{id: id, key: k, credential: c, feed: f}
 }
 
 // linkID identifies the verdict on the feed's link, which ends with the feed.
 func (f *Feed) linkID() verdict.Key { return verdict.Key{Scope: f.loops.id} }
 
+func (f *Feed) linkQuestion() question {
+	return question{id: f.linkID(), key: f.StreamKey, credential: f.Credential(), feed: f, isRecheck: !f.hasToken}
+}
+
 // questionFor returns what the origin must have accepted for v, if anything. Other edges check the viewers of a guarded
 // feed themselves.
 func (f *Feed) questionFor(v *proxy.Viewer) (q question, isNeeded bool) {
 	switch {
-	case f.hasLink:
-		return question{f.linkID(), f.StreamKey, f.Credential(), f}, true
+	case f.hasToken:
+		return f.linkQuestion(), true
 	case f.IsGuarded() && !v.Peer:
 		return guardedQuestion(f.StreamKey, f.reg.CredentialOf(v, f.StreamKey), f), true
 	}
 	return q, false
 }
 
-// linkQuery returns the parameters that all viewers of f send to an origin, and that may be credentials.
-func (f *Feed) linkQuery() string {
+// mayHaveToken reports whether all viewers of f send an origin a parameter that may be a credential.
+func (f *Feed) mayHaveToken() bool {
 	if f.reg.cfg.Check == nil || f.Asset != "" || f.IsGuarded() {
-		return ""
+		return false
 	}
-	return publicParameters.Strip(f.Credential().key.OriginQuery())
+	query := publicParameters.Strip(f.Credential().key.OriginQuery())
+	return query != "" && f.reg.rulesOf(f.Path).Unkeyed().Strip(query) != ""
 }
 
-// RuleTTL returns for how long -rule lets an origin's acceptance of the feed stand, or 0 if it does not extend that.
+// RuleTTL returns for how long -rule lets an origin's acceptance of the feed's token stand, or 0 if it does not say.
 func (f *Feed) RuleTTL() time.Duration {
-	if !f.hasLink || f.reg.cfg.Rules == nil {
+	if !f.hasToken {
 		return 0
 	}
-	rules := f.reg.cfg.Rules().AppendMatches(nil, f.Path)
-	if rules.Unkeyed().Strip(f.linkQuery()) == "" {
-		return UnlimitedTTL
-	}
-	if ttl, isSet := rules.TTL(); isSet && ttl > VerdictTTL {
+	if ttl, isSet := f.reg.rulesOf(f.Path).TTL(); isSet {
 		return ttl
 	}
 	return 0
@@ -115,21 +119,25 @@ func (f *Feed) RuleTTL() time.Duration {
 
 // NoteAccepted records that upstream has accepted the feed's link, until the given time.
 func (f *Feed) NoteAccepted(expires time.Time) {
-	if f.hasLink && expires.After(time.Now()) {
+	if !f.IsGuarded() && expires.After(time.Now()) {
 		f.reg.verdicts.accepted.Accept(f.linkID(), expires)
 		f.reg.verdicts.failed.Remove(f.linkID())
 	}
 }
 
-// IsAccepted reports whether CheckViewer would admit v at once.
+// IsAccepted reports whether CheckViewer would at once admit v, which must be playing already.
 func (f *Feed) IsAccepted(v *proxy.Viewer) bool {
 	q, isNeeded := f.questionFor(v)
 	return !isNeeded || f.reg.isAccepted(v, q)
 }
 
-// AddVerdictHeader passes the VerdictHeader to add, if v needs a verdict.
+// AddVerdictHeader passes the VerdictHeader to add, if v needs a verdict or may be an edge that rechecks the feed.
 func (f *Feed) AddVerdictHeader(v *proxy.Viewer, add func(name, value string)) {
-	if q, isNeeded := f.questionFor(v); isNeeded {
+	q, isNeeded := f.questionFor(v)
+	if !isNeeded && v.Protocol == "rtsp" && f.isRechecked() {
+		q, isNeeded = f.linkQuestion(), true
+	}
+	if isNeeded {
 		expires, _ := f.reg.verdicts.accepted.Use(q.id)
 		add(VerdictHeader, max(0, time.Until(expires)).Truncate(time.Millisecond).String())
 	}
@@ -144,7 +152,7 @@ func (f *Feed) CheckViewer(ctx context.Context, v *proxy.Viewer) error {
 	if q, isNeeded := f.questionFor(v); isNeeded {
 		return f.reg.admit(ctx, v, q)
 	}
-	return nil
+	return f.recheckLink(ctx, v)
 }
 
 // isPlaying reports whether the request of v continues a playback. f may be nil.
@@ -234,7 +242,11 @@ func (r *Registry) startCheck(q question, release func()) *check {
 	run := func(ctx context.Context) {
 		defer release()
 		expires, err := r.check(ctx, q)
-		r.verdicts.record(q, expires, err)
+		if q.isRecheck {
+			r.verdicts.recordRecheck(q, expires, err)
+		} else {
+			r.verdicts.record(q, expires, err)
+		}
 		r.verdicts.finish(q.id, err)
 	}
 	select {
@@ -252,6 +264,12 @@ func (r *Registry) check(ctx context.Context, q question) (expires time.Time, er
 	defer proxy.Recover(f.Log, proxy.ScopeSource, func(cause error) {
 		err = &proxy.Refusal{Reason: proxy.OriginBad, Err: cause}
 	})
+	switch {
+	case q.feed != nil && f.isPermitted(q):
+		return time.Now().Add(VerdictTTL), nil
+	case q.isRecheck:
+		return r.cfg.Recheck(ctx, f, q.credential)
+	}
 	expires, err = r.cfg.Check(ctx, f, q.credential)
 	if err == nil && q.key.IsGuarded() {
 		expires = time.Now().Add(VerdictTTL) // whatever the response says, it concerns one viewer

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/optional"
 )
 
 // A Viewer is a client that watches a feed. While it is subscribed, it keeps the feed alive and appears in the status.
@@ -172,7 +171,9 @@ func (m *ViewerTrafficMeter) Sent(n int) {
 func (m *ViewerTrafficMeter) Jumped() {
 	m.jumps.Add(1)
 	m.path.Jumped()
-	optional.RecordLag(m.ticket)
+	if m.ticket != nil {
+		m.ticket.RecordLag()
+	}
 }
 
 // Include adds the bytes that another meter has counted for the same viewer.

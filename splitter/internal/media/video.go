@@ -26,8 +26,6 @@ type VideoParams struct {
 	H265          *h265.SPS // nil unless the codec is H.265
 
 	ReorderDepth int // most frames that precede a frame in decode order and follow it in output order
-
-	High int // Deprecated: Use Height.
 }
 
 // Equal reports whether p and o have the same parameter sets. Either may be nil.
@@ -40,11 +38,6 @@ func (p *VideoParams) Equal(o *VideoParams) bool {
 
 // HasBFrames reports whether the parameter sets declare that frames may be reordered.
 func (p *VideoParams) HasBFrames() bool { return p.ReorderDepth > 0 }
-
-// OfKind is the former name of SetsOfType.
-//
-// Deprecated: Use [VideoParams.SetsOfType].
-func (p *VideoParams) OfKind(kind byte) (some [][]byte) { return p.SetsOfType(kind) }
 
 // ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS. It accepts an SPS that cannot be
 // parsed to its end, as decoders do, provided that the picture's size and format are known by then.
@@ -84,7 +77,6 @@ func (p *VideoParams) parseH264() error {
 // checkSize returns an error that wraps reason if the video's width or height is outside 1 to 65535, the range of an
 // MP4 sample entry.
 func (p *VideoParams) checkSize(reason error) error {
-	p.High = p.Height
 	if min(p.Width, p.Height) <= 0 || max(p.Width, p.Height) > 0xffff {
 		return fmt.Errorf("%w: the size is %dx%d", reason, p.Width, p.Height)
 	}

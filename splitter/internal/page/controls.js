@@ -1,14 +1,9 @@
 // The controls and the statistics panel, for both live streams and VOD.
 
-const video = document.querySelector('video'), main = document.querySelector('main');
 // Without time-shift, utc may select a stream at the origin.
 const query = queryWithout('timeshift' in video.dataset ? /^(embed|latency|cues|l?utc|duration)$/i :
 	/^(embed|latency|cues)$/i);
 const withQuery = url => addQuery(url, query);
-
-function showMessage(text) {
-	if ($('message').textContent !== text) $('message').textContent = text; // screen readers repeat every change
-}
 
 // setButton changes the icon and the label of a button.
 function setButton(button, iconName, label) {
@@ -26,11 +21,9 @@ function showRadio(isRadio) {
 
 const isRadio = () => document.body.classList.contains('radio');
 
-// playback is what the controls operate. The live player replaces its members.
+// playback is what the controls operate. Each player adds play and pause, and may replace the other members.
 const playback = {
-	isPlaying: () => !video.paused,
-	play: () => video.play().catch(() => {}), // the message gives the cause
-	pause: () => video.pause(),
+	isPlaying: () => false,
 	statistics: () => ({ 'Buffer': formatBuffer() }),
 	files: { HLS: 'index.m3u8', DASH: 'manifest.mpd' },
 };
@@ -163,7 +156,7 @@ function addVODControls() {
 		if (isRadio() && video.dataset.video) $('title').textContent = `Audio only: cannot play ${video.dataset.video}.`;
 	};
 	seek.oninput = () => { video.currentTime = seek.value; };
-	$('speed').onchange = () => { video.playbackRate = $('speed').value; };
+	$('speed').onchange = () => { video.playbackRate = video.defaultPlaybackRate = $('speed').value; };
 	onArrowKeys(direction => { video.currentTime += 5 * direction; });
 	update();
 }
@@ -206,7 +199,6 @@ document.addEventListener('keydown', event => {
 for (const event of ['play', 'playing', 'pause', 'volumechange', 'resize', 'emptied']) {
 	video.addEventListener(event, updateControls);
 }
-new MutationObserver(updateControls).observe($('message'), { childList: true });
 setInterval(updateStatistics, 1000);
 if (video.dataset.file) {
 	addVODControls();

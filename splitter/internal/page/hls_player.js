@@ -7,9 +7,6 @@ const isPackedMP3 = codec => /^mp4a\.40\.3[234]$/.test(codec);
 const mimeOf = (kind, ...codecs) => isPackedMP3(codecs[0]) ? 'audio/mpeg' : `${kind}/mp4; codecs="${codecs.join()}"`;
 const canPlay = mime => MediaSourceClass ? MediaSourceClass.isTypeSupported(mime) : !!video.canPlayType(mime);
 
-// A FatalError is an error that retrying cannot fix.
-class FatalError extends Error {}
-
 const noMediaSource = new FatalError('This browser cannot play streams. Another may, or a player such as VLC.');
 
 // setSources replaces what the video element plays with the first of some sources that it supports.
@@ -127,7 +124,8 @@ class HLSPlayer {
 	}
 
 	// play plays from a position until it is aborted, or throws why it cannot. The default is the live edge, less a
-	// latency. If the edge stops converting the audio, it goes on without that.
+	// latency, or without a latency the current position. If the edge stops converting the audio, it goes on without
+	// that.
 	async play(signal, { at, latency }) {
 		try {
 			await this.playStreams(signal, at, latency);
@@ -146,7 +144,7 @@ class HLSPlayer {
 		const choices = [quality.variants.length && variant, tracks.audio?.file && audio].filter(Boolean);
 		const first = choices[0]();
 		await first.load(signal);
-		at ??= first.end - latency;
+		at ??= latency ? first.end - latency : this.position;
 		const source = await this.attach(at);
 		if (first.hasDates) {
 			source.duration = Infinity;

@@ -254,7 +254,7 @@ func (l CardList) Sections() (all [][]Card) {
 
 // Render returns the page's HTML, and sets its headers in h.
 func (l CardList) Render(h http.Header) []byte {
-	html := listPage.Render(h, l)
+	html := listPage().Render(h, l)
 	if l.IsIndex { // for the logos
 		h.Set(policyHeader, strings.Replace(h.Get(policyHeader), "img-src", "img-src http: https:", 1))
 	}

@@ -47,16 +47,13 @@ class Player {
 		setInterval(() => { if (this.began || Date.now() - this.opened > 500) this.trackLiveEdge(); }, 200);
 		setInterval(() => this.checkProgress(), 250);
 		// The edge keeps the connection for a while after the encoder has left.
-		setInterval(() => $('state').textContent === 'no signal' && this.checkEncoder(), 1000);
+		setInterval(() => state.is('stalled') && this.checkEncoder(), 1000);
 	}
 
 	// run plays the stream for as long as the page is open. Next to Motion JPEG it plays only the audio, and stays quiet
 	// about errors.
-	async run() {
-		if (this.isRunning) return;
-		this.isRunning = true;
-		await retry(() => this.playOrWait(), () => this.video.muted, err => this.isMJPEG || showFailure(err));
-		this.isRunning = false;
+	run() {
+		retry(() => this.playOrWait(), () => this.video.muted, err => this.isMJPEG || state.fail(err));
 	}
 
 	// playOrWait is like play, but waits if the stream lacks its encoder. It returns after a while even so, because a
@@ -105,12 +102,11 @@ class Player {
 			return;
 		}
 		this.video.autoplay = !past.isActive || !isStopped();
-		if (this.video.autoplay) showState('warn', 'connecting', '');
+		if (this.video.autoplay) state.enter('connecting');
 		isPaused = this.began = false;
 		this.range = undefined;
 		this.video.pause();
 		this.restart();
-		this.run(); // an error may have ended it
 	}
 
 	// followChoice reconnects if the chosen tracks need that.
@@ -125,7 +121,7 @@ class Player {
 	async followTracks() {
 		await once(this.video, 'playing');
 		for (;; await pause(tracksInterval * 1000)) {
-			if (!document.hidden && ['live', 'time-shift'].includes($('state').textContent)) await this.fetchHints();
+			if (!document.hidden && state.is('live', 'past')) await this.fetchHints();
 		}
 	}
 
@@ -134,7 +130,7 @@ class Player {
 		if (!('published' in this.video.dataset) || isPaused || past.isActive) return false;
 		const { waiting } = await this.fetchHints();
 		if (waiting && !isPaused && !past.isActive) {
-			showState('muted', 'waiting', counters.connections || 'wasPublished' in this.video.dataset ?
+			state.enter('waiting', counters.connections || 'wasPublished' in this.video.dataset ?
 				'The stream has ended. It plays here if it starts again.' :
 				'The stream has not started yet. It plays here as soon as it does.');
 		}
@@ -146,7 +142,7 @@ class Player {
 		let isWaiting = true;
 		const timer = setInterval(async () => {
 			const { problem } = await this.fetchHints(signal);
-			if (problem && isWaiting) showMessage(sentence(problem));
+			if (problem && isWaiting) state.explain(sentence(problem));
 		}, 2000);
 		try {
 			const socket = await openWebSocket(signal);
@@ -175,7 +171,7 @@ class Player {
 		if (hints.mjpeg && !this.isMJPEG) {
 			this.isMJPEG = this.video.hidden = true;
 			$('frame').hidden = $('codec').hidden = false;
-			retry(playMJPEG, () => true, showFailure);
+			retry(playMJPEG, () => true, err => state.fail(err));
 		}
 		return hints;
 	}
@@ -223,10 +219,6 @@ class Player {
 		try {
 			await (past.isActive ? this.playPast(abort.signal) : this.playLiveHLS(abort.signal));
 			abort.signal.throwIfAborted();
-		} catch (err) {
-			if (err.status) throw statusError(err.status, err.body, err.retryAfter);
-			if (err instanceof FatalError || abort.signal.aborted) throw err;
-			throw new Error(err.message + ' Trying again …');
 		} finally {
 			abort.abort();
 			this.hls = this.range = undefined;
@@ -258,7 +250,7 @@ class Player {
 		await Promise.race([playing, once(v, 'error', signal)]);
 		if (signal.aborted) return;
 		this.range = undefined;
-		showMessage('Skipping what the browser cannot decode …');
+		state.explain('Skipping what the browser cannot decode …');
 		await pause(200);
 		if (!signal.aborted) past.seek(past.at + 1);
 	}
@@ -271,6 +263,7 @@ class Player {
 		Object.assign(this, { hls, type: null, isMP3: false, began: true });
 		counters.connections++;
 		counters.transport = 'HLS';
+		state.accept();
 		$('problem').textContent = '';
 		updateAudioButton(hls.hasAudio, hls.missingAudio);
 		if (hls.hasVideo) showRadio(false);
@@ -346,6 +339,7 @@ class Player {
 		this.began = true;
 		this.announced = types.join();
 		counters.transport = 'WebRTC';
+		state.accept();
 		$('problem').textContent = '';
 		updateAudioButton(/audio/.test(this.announced));
 		if (/video/.test(this.announced)) showRadio(false);
@@ -365,7 +359,7 @@ class Player {
 			this.video.srcObject = null;
 		}
 		signal.throwIfAborted();
-		throw new Error('The stream has ended. Trying again …');
+		throw new Error('The stream has ended.');
 	}
 
 	// playMP4 plays live.mp4 until it ends or is aborted, and throws why.
@@ -387,6 +381,7 @@ class Player {
 			else showRadio(false);
 			const buffer = await this.open(type);
 			this.hasMP4 = !abort.signal.aborted;
+			if (this.hasMP4 && !this.isMJPEG) state.accept();
 			const readCues = this.hasCues && cueReader();
 			for await (const chunk of chunks) {
 				counters.bytes += chunk.byteLength;
@@ -398,7 +393,7 @@ class Player {
 			clearTimeout(this.idleTimer);
 			abort.abort();
 		}
-		throw new Error('The stream has ended. Trying again …');
+		throw new Error('The stream has ended.');
 	}
 
 	// progress returns a number that changes with each new frame, or as audio plays.
@@ -412,13 +407,15 @@ class Player {
 
 	// checkProgress takes the label "live" from a stream that stands still, and gives it back.
 	checkProgress() {
-		const progress = this.progress(), state = $('state').textContent;
+		const progress = this.progress();
+		if (state.is('ready') && isStopped()) state.enter('paused');
 		if (progress !== this.lastProgress) {
-			if (state === 'no signal' || state === 'waiting' && progress > this.lastProgress) showLive();
+			const hasAdvanced = progress > this.lastProgress; // a new source counts from 0
+			if (state.is('stalled') || (hasAdvanced && state.is('waiting', 'ready'))) showLive();
 			this.lastProgress = progress;
 			this.advanced = Date.now();
-		} else if (state === 'live' && Date.now() - this.advanced > stallTimeout * 1000) {
-			showState('warn', 'no signal', '');
+		} else if (state.is('live') && Date.now() - this.advanced > stallTimeout * 1000) {
+			state.enter('stalled');
 		}
 	}
 
@@ -437,13 +434,14 @@ class Player {
 	async playMP3() {
 		this.type = null;
 		this.isMP3 = true;
+		state.accept();
 		this.describeAudio(this.abort.signal);
 		const v = this.video, over = [once(v, 'error'), once(v, 'ended'), once(this.abort.signal, 'abort')];
 		v.src = withChoice(location.pathname.replace(/\/$/, '.mp3'));
 		this.start();
 		await Promise.race(over);
 		setSources();
-		throw new Error('The station has ended. Trying again …');
+		throw new Error('The station has ended.');
 	}
 
 	// open returns an empty SourceBuffer for a MIME type. It reuses the last one if the type is the same, which keeps
@@ -464,16 +462,22 @@ class Player {
 		return this.buffer = this.source.addSourceBuffer(type);
 	}
 
+	// playedUntil returns the time up to which a buffer has been played. Until playback has begun, the position of the
+	// video element is that of the last connection, whose timestamps may be unrelated.
+	playedUntil({ buffered }) {
+		return this.began && buffered.length ? Math.min(this.video.currentTime, buffered.end(buffered.length - 1)) : 0;
+	}
+
 	async append(buffer, chunk) {
-		if (this.video.error) throw new Error('The browser could not decode the stream. Trying again …');
+		if (this.video.error) throw new Error('The browser could not decode the stream.');
 		try {
 			await changeBuffer(buffer, () => buffer.appendBuffer(chunk));
 		} catch (err) {
 			if (err.name !== 'QuotaExceededError') throw err;
-			await changeBuffer(buffer, () => buffer.remove(0, Math.max(0.1, this.video.currentTime - 1)));
+			await changeBuffer(buffer, () => buffer.remove(0, Math.max(0.1, this.playedUntil(buffer) - 1)));
 			await changeBuffer(buffer, () => buffer.appendBuffer(chunk));
 		}
-		const old = this.video.currentTime - backBuffer;
+		const old = this.playedUntil(buffer) - backBuffer;
 		if (buffer.buffered.length && buffer.buffered.start(0) < old - backBuffer) {
 			await changeBuffer(buffer, () => buffer.remove(0, old));
 		}
@@ -488,7 +492,7 @@ class Player {
 		const v = this.video, ranges = v.buffered;
 		if (this.hls) $('latency').textContent = this.hls.latency?.toFixed(2).concat(' s') ?? '';
 		if (!this.type || this.usesHLS || isPaused) return; // it is not live.mp4 that plays
-		if (!ranges.length || v.paused && this.began) return;
+		if (!ranges.length || state.isFinal || (v.paused && this.began)) return;
 		const start = ranges.start(ranges.length - 1), end = ranges.end(ranges.length - 1);
 		const behind = end - v.currentTime, least = this.hasCues ? cueLatency : minLatency;
 		this.target = Math.max(this.target, least);
@@ -509,10 +513,10 @@ class Player {
 // probeWHEP returns the response to a GET of the endpoint, or null. A source that is slow to start must not hold one of
 // the browser's six connections, so a second request waits until live.mp4 has found the stream.
 async function probeWHEP(connecting) {
-	const probe = timeout =>
+	const ask = timeout =>
 		fetch(whepURL(), { signal: AbortSignal.timeout?.(timeout), cache: 'no-store' }).catch(() => null);
 	const isUp = connecting.then(() => true, err => err instanceof FatalError);
-	return await probe(1500) || (await isUp ? probe(10000) : null);
+	return await ask(1500) || (await isUp ? ask(10000) : null);
 }
 
 // rejectWarning throws if a response of the WHEP endpoint says that WebRTC leaves out a part of the stream.
@@ -530,9 +534,9 @@ async function awaitConnection(session) {
 	if (!await Promise.race([session.connected, session.ended, pause(connectTimeout * 1000)])) throw new Error(cause);
 }
 
-// retry calls play again and again, until it fails with a FatalError. It backs off far only from a busy server, so that
-// a stream is shown soon after its return. It waits during a pause, and while the page is hidden if mayPause allows
-// that.
+// retry calls play again and again. It backs off far only from a busy server, so that a stream is shown soon after its
+// return. It waits for the viewer during a pause and after a FatalError, and while the page is hidden if mayPause
+// allows that.
 async function retry(play, mayPause, report) {
 	for (let wait = 250; ; wait = Math.min(wait * 2, 1200)) {
 		let delay;
@@ -541,8 +545,13 @@ async function retry(play, mayPause, report) {
 		const began = Date.now();
 		try {
 			await play();
+			wait = 250;
 		} catch (err) {
-			if (err instanceof FatalError) return report(err);
+			if (err instanceof FatalError) {
+				report(err);
+				await once(resumed, 'resume');
+				continue;
+			}
 			if (err.name !== 'AbortError' && !isPaused) report(err);
 			delay = err.delay;
 		}
@@ -555,10 +564,11 @@ async function retry(play, mayPause, report) {
 // would not report its end.
 async function playMJPEG() {
 	const abort = new AbortController();
-	const response = await request(withQuery('live.mjpeg'), abort.signal).catch(err => {
+	const response = await request(withQuery('live.mjpeg'), { signal: abort.signal }).catch(err => {
 		if (err.status === 415) location.reload(); // the camera has another codec now
 		throw err;
 	});
+	state.accept();
 	let idleTimer, isDecoding = false;
 	try {
 		for await (const jpeg of multipartBodies(response.body.getReader())) {
@@ -575,7 +585,7 @@ async function playMJPEG() {
 		clearTimeout(idleTimer);
 		abort.abort();
 	}
-	throw new Error('The stream has ended. Trying again …');
+	throw new Error('The stream has ended.');
 }
 
 // showFrame replaces the image once a JPEG has been decoded, so that it does not flicker.
@@ -618,7 +628,7 @@ async function openWebSocket(signal) {
 	ws.onmessage = ({ data }) => {
 		if (data[0] === '{') {
 			const { status, text, retry_after: retryAfter } = JSON.parse(data);
-			if (status) refusal = statusError(status, text, retryAfter);
+			if (status) refusal = responseError(status, text, retryAfter);
 			else $('problem').textContent = text && sentence(text);
 		} else queue.push(data);
 		wake();
@@ -647,33 +657,12 @@ async function openWebSocket(signal) {
 
 // openFetch is like openWebSocket, over a plain HTTP response.
 async function openFetch(signal) {
-	const response = await request(mp4URL(), signal);
+	const response = await request(mp4URL(), { signal });
 	return (async function* () {
 		yield response.headers.get('Content-Type');
 		const from = response.body.getReader();
 		for (let chunk; !(chunk = await from.read()).done;) yield chunk.value;
 	})();
-}
-
-// request fetches a file of the stream. It throws an error with a message for the viewer, and the status if any.
-async function request(url, signal) {
-	const response = await fetch(url, { signal, cache: 'no-store' })
-		.catch(err => {
-			throw err.name === 'AbortError' ? err : new Error(noResponse + ' Trying again …');
-		});
-	if (response.ok) return response;
-	const { status, headers } = response;
-	throw Object.assign(statusError(status, await response.text(), headers.get('Retry-After')), { status });
-}
-
-// statusError converts an HTTP error to a message for the viewer, fatal if retrying cannot help.
-function statusError(status, body, retryAfter) {
-	const cause = explain(status, body);
-	switch (status) {
-	case 401: case 403: return new FatalError(cause);
-	case 415: return new FatalError(cause + ' Use a player such as VLC over RTSP.');
-	}
-	return Object.assign(new Error(cause + ' Trying again …'), { delay: busyDelay(status, body, retryAfter) });
 }
 
 // updateAudioButton shows the audio controls if the stream has audio, and names the codec that was left out.
@@ -684,20 +673,10 @@ function updateAudioButton(hasAudio, unheard) {
 	updateControls();
 }
 
-function showState(tone, text, message) {
-	if ($('state').textContent !== text) Object.assign($('state'), { className: 'badge ' + tone, textContent: text });
-	$('poster').hidden = text !== 'waiting' && !(text === 'offline' && $('poster').firstChild);
-	showMessage(message);
-	updateControls();
-}
-
+// showLive notes that the video advances. Without a connection, that is only what was left in the buffer.
 function showLive() {
-	if (isStopped()) return;
-	if (past.isActive) showState('muted', 'time-shift', '');
-	else showState('good', 'live', '');
+	if (state.isOpen && !isStopped()) state.enter(past.isActive ? 'past' : 'live');
 }
-
-const showFailure = err => showState('bad', err instanceof FatalError ? 'cannot play' : 'offline', err.message);
 
 // pollTitle shows the now-playing title of an audio stream.
 async function pollTitle(signal) {
@@ -711,22 +690,25 @@ const player = new Player(video);
 const bitrate = meter(), jpegRate = meter();
 
 // A station starts muted, as browsers demand, so to the listener it does not play yet.
-playback.isPlaying = () => !isStopped() && !(isRadio() && video.muted) && !(video.paused && player.began);
+playback.isPlaying = () => {
+	const isSilentRadio = isRadio() && video.muted, isHeld = video.paused && player.began;
+	return !(isStopped() || state.isFinal || isSilentRadio || isHeld);
+};
 playback.pause = () => {
 	if (past.isActive) video.autoplay = false;
 	else {
-		const isHeld = past.isRecording && $('state').textContent === 'live';
+		const isHeld = past.isRecording && state.is('live');
 		const at = video.currentTime, latency = bufferedEnd(at) - at;
 		if (isHeld) past.at = player.hls?.position > past.start ? player.hls.position : past.now - latency;
 		isPaused = true;
 		player.abort?.abort();
 	}
 	video.pause();
-	showState('muted', 'paused', '');
+	state.enter('paused');
 };
 playback.play = () => {
 	if (isRadio()) video.muted = false;
-	if (isPaused) showState('warn', 'connecting', '');
+	if (isStopped()) state.enter(player.hls && !isPaused ? 'ready' : 'connecting'); // the past stays connected
 	isPaused = false;
 	video.autoplay = true;
 	player.began &&= !!player.hls;
@@ -755,7 +737,9 @@ video.addEventListener('playing', () => {
 	player.advanced = Date.now();
 	if (!player.isMJPEG && !video.paused) showLive(); // playback.play may have paused it again
 });
-video.addEventListener('play', () => isStopped() && !video.paused && playback.play()); // by a media key, for example
+video.addEventListener('play', () => { // by a media key, for example
+	if ((isStopped() || state.isFinal) && !video.paused) playback.play();
+});
 video.addEventListener('click', () => {
 	if (past.isActive) togglePlayback();
 	else if (!isPaused) playback.play(); // jumps to the live edge

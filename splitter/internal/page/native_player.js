@@ -17,7 +17,7 @@ class NativePlayer extends HLSPlayer {
 		quality.offer([]);
 	}
 
-	async play(signal, { at = 0 }) {
+	async play(signal, { at = video.dataset.file ? video.currentTime : 0 }) {
 		signal.throwIfAborted();
 		setSources();
 		video.src = this.url;

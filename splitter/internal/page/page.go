@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"weir/proxy/monitor/webui"
@@ -26,21 +27,30 @@ func read(names ...string) (text string) {
 	return text
 }
 
-func newPlayerPage(scripts ...string) *webui.Page[Player] {
-	return webui.NewPage[Player](read("player.html"), read("player.css"),
-		read("common.js", "controls.js", "menu.js", "tracks.js", "playlist.js")+read(scripts...))
+// A lazyPage is built at its first request. All of them take 4 ms and 2.5 MB, which most processes never need.
+type lazyPage[T any] func() *webui.Page[T]
+
+// newPage returns the page with the files name.html and name.css, and the given scripts.
+func newPage[T any](name string, scripts ...string) lazyPage[T] {
+	return sync.OnceValue(func() *webui.Page[T] {
+		return webui.NewPage[T](read(name+".html"), read(name+".css"), read("common.js")+read(scripts...))
+	})
+}
+
+func newPlayerPage(scripts ...string) lazyPage[Player] {
+	shared := []string{"state.js", "controls.js", "menu.js", "tracks.js", "playlist.js"}
+	return newPage[Player]("player", append(shared, scripts...)...)
 }
 
 var hlsScripts = []string{"quality.js", "hls_stream.js", "hls_player.js", "native_player.js"}
 
 var (
 	livePage        = newPlayerPage(append(hlsScripts, "webrtc.js", "live_cues.js", "timeshift.js", "live.js")...)
-	vodFilePage     = newPlayerPage("vod_file.js")
-	vodPlaylistPage = newPlayerPage(append(hlsScripts, "vod_playlist.js")...)
-	listPage        = webui.NewPage[CardList](read("list.html"), read("list.css"), read("common.js", "list.js"))
-	wallPage        = webui.NewPage[Wall](read("wall.html"), read("wall.css"), read("common.js", "wall.js"))
-	publishPage     = webui.NewPage[Publisher](read("publish.html"), read("publish.css"),
-		read("common.js", "webrtc.js", "publish.js"))
+	vodFilePage     = newPlayerPage("vod.js", "vod_file.js")
+	vodPlaylistPage = newPlayerPage(append(hlsScripts, "vod.js", "vod_playlist.js")...)
+	listPage        = newPage[CardList]("list", "list.js")
+	wallPage        = newPage[Wall]("wall", "wall.js")
+	publishPage     = newPage[Publisher]("publish", "webrtc.js", "publish.js")
 )
 
 const policyHeader = "Content-Security-Policy"
@@ -112,7 +122,7 @@ func (p Player) Render(h http.Header) []byte {
 	} else if p.Type == "" {
 		template = vodFilePage
 	}
-	html := template.Render(h, p)
+	html := template().Render(h, p)
 	if len(p.EmbedSites) > 0 { // the wall needs 'self'
 		h.Set(policyHeader, h.Get(policyHeader)+"; frame-ancestors 'self' "+strings.Join(p.EmbedSites, " "))
 	}
@@ -123,7 +133,7 @@ func (p Player) Render(h http.Header) []byte {
 type Publisher struct{ Name string }
 
 // Render returns the page's HTML, and sets its headers in h.
-func (p Publisher) Render(h http.Header) []byte { return publishPage.Render(h, p) }
+func (p Publisher) Render(h http.Header) []byte { return publishPage().Render(h, p) }
 
 // A Wall is a page that plays several streams side by side.
 type Wall struct {
@@ -133,7 +143,7 @@ type Wall struct {
 }
 
 // Render returns the page's HTML, and sets its headers in h.
-func (w Wall) Render(h http.Header) []byte { return wallPage.Render(h, w) }
+func (w Wall) Render(h http.Header) []byte { return wallPage().Render(h, w) }
 
 // Serve writes a page that caches must not store.
 func Serve(w http.ResponseWriter, r *http.Request, p interface{ Render(http.Header) []byte }) {

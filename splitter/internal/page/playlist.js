@@ -6,27 +6,24 @@ const behind = 20; // seconds of played media to keep
 const maxDrift = 0.5; // seconds by which dates may depart from timestamps before that counts as a discontinuity
 
 // get fetches a file, and retries once a second while the server is unavailable. Unless retries is 0, it waits for a
-// full server without a limit. Its error has a message for the viewer, and the details of the response if there is one.
+// full server without a limit, and the player's state shows the outage. Its errors are those of request.
 async function get(url, signal, retries = 30) {
 	for (let tries = 0; ; tries++) {
-		const response = await fetch(url, { signal }).catch(() => signal?.throwIfAborted());
-		if (response?.ok) {
-			if (get.isRetrying) showMessage('');
-			get.isRetrying = false;
+		try {
+			const response = await request(url, { signal, cache: 'default' });
+			if (retries > 0 && state.isRetrying) state.accept();
 			return response;
+		} catch (err) {
+			signal?.throwIfAborted();
+			const isTemporary = [undefined, 429, 502, 503, 504].includes(err.status);
+			const mayRetry = err.delay ? retries > 0 : tries < retries;
+			err.unconverted = tries > 0 && /audio conversion [^.\n]*/.exec(err.body)?.[0]; // the video must not wait
+			const isPlaying = video.readyState >= video.HAVE_FUTURE_DATA;
+			const keepsBuffer = video.dataset.file && isPlaying && !(err instanceof FatalError); // a film plays up to the gap
+			if (!(isTemporary || keepsBuffer) || !mayRetry || err.unconverted) throw err;
+			if (isTemporary) state.fail(err);
+			await pause(err.delay && !isPlaying ? err.delay : 1000); // a long wait would drain the buffer
 		}
-		const status = response?.status, body = await response?.text();
-		const cause = response ? explain(status, body) : noResponse;
-		const isTemporary = [undefined, 429, 502, 503, 504].includes(status);
-		const unconverted = tries > 0 && /audio conversion [^.\n]*/.exec(body)?.[0]; // the video must not wait for that
-		const retryAfter = response?.headers.get('Retry-After'), delay = busyDelay(status, body, retryAfter);
-		const mayRetry = delay ? retries > 0 : tries < retries;
-		const isFinal = !isTemporary || !mayRetry || unconverted;
-		if (isFinal) throw Object.assign(new Error(cause), { status, body, retryAfter, unconverted });
-		get.isRetrying = true;
-		showMessage(cause + ' Trying again …');
-		const isPlaying = video.readyState >= video.HAVE_FUTURE_DATA; // a long wait would drain its buffer
-		await pause(delay && !isPlaying ? delay : 1000);
 	}
 }
 

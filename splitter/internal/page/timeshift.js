@@ -19,6 +19,16 @@ const past = {
 	get start() { return this.ranges[0]?.start ?? this.now; },
 	get position() { return this.at ?? this.now; },
 
+	// end is when the recording ends. While the stream goes on, the ranges lag behind that.
+	get end() { return this.isRecording && !state.is('waiting', 'stalled') ? this.now : this.ranges.at(-1)?.end ?? 0; },
+
+	// lengthOf returns the seconds that are recorded between two times.
+	lengthOf({ start, end }) {
+		const endOf = range => range === this.ranges.at(-1) ? this.end : range.end;
+		const overlapOf = range => Math.max(0, Math.min(end, endOf(range)) - Math.max(start, range.start));
+		return this.ranges.reduce((sum, range) => sum + overlapOf(range), 0);
+	},
+
 	async refresh(signal) {
 		const { now, ranges } = await (await get(withQuery('timeshift.json'), signal, 0)).json();
 		this.skew = now - Date.now() / 1000;
@@ -83,7 +93,8 @@ function showTimeline() {
 	seek.setAttribute('aria-valuetext', past.isActive || isDragging ? $('time').textContent : 'Live');
 	$('live').setAttribute('aria-pressed', !past.isActive);
 	for (const id of ['timeline', 'live', 'time', 'cut']) $(id).hidden = !ranges.length && !past.isActive;
-	$('replay').hidden = !ranges.length || $('state').textContent !== 'waiting';
+	$('replay').hidden = !ranges.length || !state.is('waiting');
+	if (!$('clip').hidden) $('download').lastChild.textContent = formatTime(Math.round(past.lengthOf(clip)));
 
 	const percent = at => `${100 * Math.max(0, at - start) / (now - start)}%`;
 	const stripe = (selector, range) => {
@@ -106,9 +117,29 @@ function markClip(marks) {
 	clip.start = Math.max(Math.min(clip.start, clip.end - 1), past.start);
 	$('from').lastChild.textContent = formatClock(clip.start);
 	$('to').lastChild.textContent = formatClock(clip.end);
-	$('download').lastChild.textContent = formatTime(Math.round(clip.end - clip.start));
+	$('outcome').textContent = '';
 	$('download').href = rangeURL('clip.mp4', clip);
 	showClip(true);
+}
+
+let isPreparing = false;
+
+// downloadClip starts the download if the edge has the clip, and otherwise says why not.
+async function downloadClip(event) {
+	event.preventDefault();
+	if (isPreparing) return;
+	const { href } = $('download');
+	isPreparing = true;
+	$('outcome').textContent = 'Preparing the clip …';
+	try {
+		await probe(href);
+		$('outcome').textContent = '';
+		el('a', { href, download: '' }).click();
+	} catch (err) {
+		$('outcome').textContent = err.message;
+	} finally {
+		isPreparing = false;
+	}
 }
 
 function showClip(isShown) {
@@ -119,7 +150,7 @@ function showClip(isShown) {
 
 // followWindow keeps the ranges up to date, unless the viewer may watch only the live stream. The player shows errors.
 async function followWindow() {
-	for (let err; ![401, 403].includes(err?.status); await pause(rangesInterval * 1000)) {
+	for (let err; !isDenial(err?.status); await pause(rangesInterval * 1000)) {
 		if (!document.hidden) err = await past.refresh().then(showTimeline, err => err);
 		// The playlist of a range that was still being recorded does not end with its broadcast.
 		const isAtEnd = !past.isRecording && past.at > past.ranges.at(-1)?.end - 1;
@@ -134,7 +165,11 @@ if (past.isOffered) {
 	$('live').onclick = () => past.seek(Infinity);
 	$('replay').onclick = () =>
 		past.seek(past.ranges.findLast((r, i, all) => !i || r.start - all[i - 1].end > maxReconnect).start);
-	$('cut').onclick = () => $('clip').hidden ? markClip(clip.end ? {} : { end: past.position }) : showClip(false);
+	$('cut').onclick = () => {
+		if ($('clip').hidden) markClip(clip.end ? {} : { end: Math.min(past.position, past.end) });
+		else showClip(false);
+	};
+	$('download').onclick = downloadClip;
 	$('from').onclick = () => markClip({ start: past.position });
 	$('to').onclick = () => markClip({ end: past.position });
 	Object.assign(shortcuts, { 'l': 'live', '[': 'from', ']': 'to' });

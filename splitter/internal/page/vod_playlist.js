@@ -2,9 +2,8 @@
 
 let abort;
 
-// playFrom replaces the player with one that starts at a position.
-async function playFrom(at) {
-	abort?.abort();
+// playPlaylist plays from the current position until it is aborted, or throws why it cannot.
+async function playPlaylist() {
 	const { signal } = abort = new AbortController();
 	const hls = newHLSPlayer(resolve(video.dataset.file), () => JSON.parse(video.dataset.tracks ?? '[]'));
 	playback.statistics = () => ({ 'Codecs': codecsOf(hls.types), 'Buffer': formatBuffer() });
@@ -12,15 +11,16 @@ async function playFrom(at) {
 		await hls.load(signal);
 		const missing = missingAudioOf(audioOfFile, codec => hls.hasAudio && canPlay(mimeOf('audio', codec)));
 		showMissingAudio(missing ?? hls.missingAudio, hls.hasAudio);
-		await hls.play(signal, { at });
+		await Promise.race([hls.play(signal, {}), checkStalls(() => signal.aborted)]);
 	} catch (err) {
-		if (!signal.aborted) showMessage(err.message);
+		if (signal.aborted) return;
+		if (err.status || !video.error) throw err;
+		await checkServer(); // a native player reports an outage as any other error
+		throw new FatalError(err.message);
+	} finally {
+		abort.abort();
 	}
 }
 
-video.addEventListener(airPlayEvent, () => {
-	video.autoplay = !video.paused;
-	showMessage('');
-	playFrom(video.currentTime);
-});
-playFrom(0);
+video.addEventListener(airPlayEvent, () => abort.abort());
+keepPlaying(playPlaylist);

@@ -69,7 +69,7 @@ func startOutputs(t *testing.T, media string, send func(c *proxytest.Camera, fra
 	progressive.Register(progressive.Config{Feeds: e.feeds, Router: e.router, WriteTimeout: lag})
 	mjpeg.Register(mjpeg.Config{Router: e.router, Lag: lag})
 	snapshot.Register(snapshot.Config{
-		Feeds: e.feeds, Router: e.router, Admin: http.NewServeMux(), Decoder: e.decoder, Log: zap.New(core),
+		Feeds: e.feeds, Router: e.router, Decoder: e.decoder, Log: zap.New(core),
 	})
 	hls.Register(hls.Config{
 		Feeds: e.feeds, Router: e.router, Gate: e.gate,

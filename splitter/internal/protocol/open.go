@@ -10,7 +10,6 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/format/mpegts"
-	"weir/splitter/internal/format/mpegts/tsrtp"
 	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 )
@@ -72,8 +71,8 @@ func open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 // selectProgram reduces an MPEG-TS source to one program. If that does not exist, the error lists those that do.
 func selectProgram(ctx context.Context, s live.Source, program string) error {
 	n, err := strconv.ParseUint(program, 10, 16)
-	m, ok := s.(tsrtp.TSSource)
-	if !ok || err != nil {
+	m := s.Features().TS
+	if m == nil || err != nil {
 		return live.BadSourcef("cannot select program %.20q: #program= needs a number and an MPEG-TS source", program)
 	}
 	if m.SelectProgram(int(n)); n == 0 {

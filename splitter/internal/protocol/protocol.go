@@ -7,7 +7,6 @@ import (
 	"errors"
 	"flag"
 	"io"
-	"net/http"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -196,7 +195,7 @@ var protocols = []registration{
 	{
 		serve: func(e *Dependencies, s *Servers) {
 			cfg := snapshot.Config{
-				Feeds: e.Feeds, Router: e.Router, Admin: e.Admin, Decoder: e.Decoder, VOD: e.VOD, Log: e.Log,
+				Feeds: e.Feeds, Router: e.Router, Decoder: e.Decoder, VOD: e.VOD, Log: e.Log,
 			}
 			s.runners = append(s.runners, snapshot.Register(cfg))
 		},
@@ -236,7 +235,6 @@ type Dependencies struct {
 	Feeds      *live.Registry
 	Publishers *publish.Hub
 	Router     *web.Router
-	Admin      *http.ServeMux     // below /splitter/ on the admin port
 	VOD        *vod.Library       // may be nil
 	Timeshift  *timeshift.Archive // nil without -timeshift.dir and a cluster
 	Elector    *election.SenderElector

@@ -24,11 +24,8 @@ import (
 	"weir/splitter/internal/web"
 )
 
-// onlySources is an upstream at which every path is a configured source.
-type onlySources struct {
-	proxytest.Upstream
-	proxy.NoOrigins
-}
+// onlySources are origins at which every path is a configured source.
+type onlySources struct{ proxy.NoOrigins }
 
 func (*onlySources) Source(string) bool { return true }
 
@@ -57,12 +54,12 @@ func testPolledSnapshots(t *testing.T) {
 		}
 		return nil
 	}
-	feeds := livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Upstream: &onlySources{}}, livetest.NoBatch)
+	feeds := livetest.NewRegistry(t, live.RegistryConfig{Pull: pull, Origins: &onlySources{}}, livetest.NoBatch)
 	router := web.NewRouter(web.Config{
 		Feeds: feeds, Gate: proxy.Open, Next: proxy.Refuse, Log: zap.NewNop(),
 		IsVOD: func(string) bool { return false },
 	})
-	snapshot.Register(snapshot.Config{Feeds: feeds, Router: router, Admin: http.NewServeMux()})
+	snapshot.Register(snapshot.Config{Feeds: feeds, Router: router})
 	for range 20 {
 		ctx, disconnect := context.WithCancel(t.Context())
 		w := hastyClient{httptest.NewRecorder(), disconnect}

@@ -57,7 +57,7 @@ func (f *follower) input(ctx context.Context, s *hls.Segment) *Input {
 	tracks, runs := f.split(s)
 	f.number, f.tracks = s.Number, tracks
 	f.target = max(f.target, f.muxer.TargetDuration(), s.Lasts.Round(time.Second))
-	format := Format{TargetDuration: f.target, Tracks: tracks, Muxer: f.muxer.ID()}
+	format := Format{TargetDuration: f.target, Tracks: tracks, Muxer: f.muxer.Lineage()}
 	format.HasID3 = s.Program != nil && s.Program.HasID3
 	return &Input{
 		Rendition: cmp.Or(f.muxer.Name(), MainRendition), Format: format, Sequence: s.Number,

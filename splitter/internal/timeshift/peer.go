@@ -23,7 +23,7 @@ import (
 const PeerSuffix = "/weir_timeshift"
 
 const (
-	// peerHeader marks the responses of ServePeer, since an older edge may pass a request on to an origin.
+	// peerHeader marks the responses of ServePeer, since an edge without the route may pass a request on to an origin.
 	peerHeader = "Weir-Timeshift"
 	// peerTimeout is how long an edge may take to begin a response, and peerBodyTimeout how long to complete it.
 	peerTimeout     = 2 * time.Second

@@ -238,8 +238,8 @@ func (u *channelUpstream) Offset(now time.Time) time.Duration {
 	return offset
 }
 
-// RoundTrip implements http.RoundTripper.
-func (*channelUpstream) RoundTrip(*http.Request) (*http.Response, error) {
+// Fetch implements proxy.Upstream.
+func (*channelUpstream) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 
 	"go.uber.org/zap"
 	"go.uber.org/zap/zaptest/observer"
@@ -118,7 +118,7 @@ func TestChannelPlaylistIsBounded(t *testing.T) {
 	durations := make([]float64, 1000)
 	durations[0] = 0.001
 	playlist := string(newCarousel(assetWithSegments(durations...), defaultStagger).
-		playlist(0, 0, asset.AllTracks, time.Unix(1800000000, 0)).AppendHLS(nil))
+		playlist(0, 0, index.AllTracks, time.Unix(1800000000, 0)).AppendHLS(nil))
 	if n := strings.Count(playlist, "#EXTINF"); n != maxChannelSegments {
 		t.Errorf("the playlist has %d segments, want %d", n, maxChannelSegments)
 	}

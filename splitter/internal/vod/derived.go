@@ -9,12 +9,12 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/output/segmentaudio"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // checkPlayable returns an error if an asset plays only through its derived renditions.
-func checkPlayable(a *asset.Asset) error {
-	if cause := asset.FormatError(""); errors.As(asset.CheckPlayable(a), &cause) {
+func checkPlayable(a *index.Asset) error {
+	if cause := index.FormatError(""); errors.As(index.CheckPlayable(a), &cause) {
 		return &unplayableError{cause}
 	}
 	return nil
@@ -22,13 +22,13 @@ func checkPlayable(a *asset.Asset) error {
 
 // audioSources returns the audio that can be converted, numbered from 0, with the main track first. The default is that
 // which the file prefers, even if it is left out.
-func (v variant) audioSources() (all []asset.Alternate, tracks []media.Track) {
+func (v variant) audioSources() (all []index.Alternate, tracks []media.Track) {
 	if main, index := v.MainAudio(); index >= 0 {
 		main.IsDefault = v.Head.Configs()[index].IsDefault
 		all = append(all, main)
 	}
 	all = slices.Concat(all, v.Alternates, v.Foreign)
-	all = slices.DeleteFunc(all, func(x asset.Alternate) bool { return x.Kind != media.Audio })
+	all = slices.DeleteFunc(all, func(x index.Alternate) bool { return x.Kind != media.Audio })
 	for i, x := range all {
 		x.ID = i
 		tracks = append(tracks, x.Track)
@@ -47,9 +47,9 @@ func (v variant) derivedRenditions(offer *segmentaudio.Offer) (all []rendition) 
 	keys := media.Keys(tracks)
 	for _, t := range offer.Originals(tracks) {
 		source, key := &sources[t.ID], keys[t.ID]+segmentaudio.KeySuffix
-		info := asset.TrackInfo{Track: media.Derive(&t, media.AAC), Format: "AAC audio from " + source.Format}
+		info := index.TrackInfo{Track: media.Derive(&t, media.AAC), Format: "AAC audio from " + source.Format}
 		all = append(all, rendition{
-			Alternate: &asset.Alternate{TrackInfo: info, Revision: source.Revision}, of: v, key: key, source: source,
+			Alternate: &index.Alternate{TrackInfo: info, Revision: source.Revision}, of: v, key: key, source: source,
 			name: segmentName{variant: v.number, version: v.Version, key: key, revision: source.Revision, number: -1},
 		})
 	}
@@ -89,7 +89,7 @@ func (l *Library) offerDerived(
 }
 
 // convert returns segment n of a derived rendition, or its init segment for -1.
-func (l *Library) convert(ctx context.Context, e *catalogEntry, r rendition, from asset.File, n int) ([]byte, error) {
+func (l *Library) convert(ctx context.Context, e *catalogEntry, r rendition, from index.File, n int) ([]byte, error) {
 	if n < 0 {
 		return r.Describe().Init.Bytes, nil
 	}
@@ -99,7 +99,7 @@ func (l *Library) convert(ctx context.Context, e *catalogEntry, r rendition, fro
 	}
 	for k := max(n-1, 0); k < min(n+2, len(all)); k++ {
 		err := r.of.ReadAudio(ctx, from, k, r.source, &s)
-		isDamagedNeighbor := k != n && errors.As(err, new(asset.FormatError))
+		isDamagedNeighbor := k != n && errors.As(err, new(index.FormatError))
 		if err != nil && !isDamagedNeighbor {
 			return nil, err
 		}
@@ -108,7 +108,7 @@ func (l *Library) convert(ctx context.Context, e *catalogEntry, r rendition, fro
 }
 
 // warningsOf returns the warnings of an asset, except those for audio that is converted instead.
-func (l *Library) warningsOf(a *asset.Asset) []string {
+func (l *Library) warningsOf(a *index.Asset) []string {
 	all := a.Warnings()
 	if a.Foreign == nil || !l.Converter.IsEnabled() {
 		return all

@@ -18,11 +18,11 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/config/pathrule"
-	"weir/proxy/policy/search"
 	"weir/proxy/sys/host"
 	"weir/proxy/sys/osfile"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/hlsfile"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A localFolder is the absolute path of a local directory that holds a mount's files. A file in it has the URL
@@ -79,7 +79,7 @@ func (f localFolder) open(name string) (*os.File, fs.FileInfo, error) {
 	case err == nil:
 		return file, info, nil
 	case errors.Is(err, fs.ErrPermission):
-		return nil, nil, asset.FormatError("the edge has no permission to read the file")
+		return nil, nil, index.FormatError("the edge has no permission to read the file")
 	case osfile.IsOutage(err):
 		return nil, nil, &proxy.Refusal{Reason: proxy.OriginDown, RetryAfter: 5 * time.Second, Err: err}
 	}
@@ -142,7 +142,7 @@ func (h fileHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 
 // serveLocal responds with the file at the URL at in a folder.
 func (l *Library) serveLocal(req *http.Request, d localFolder, at string) (*http.Response, error) {
-	return proxy.FetchWithLog(fileHandler{proxy.Refuse, d, nameOf(at)}, l.log).RoundTrip(req)
+	return proxy.Fetch(fileHandler{proxy.Refuse, d, nameOf(at)}, l.log).RoundTrip(req)
 }
 
 // findDownload returns the local file that an HTTP path may denote: the path of an asset, with its file's extension
@@ -200,8 +200,6 @@ func (l *Library) omittedExtensions(assetPath string) (all []string) {
 	return all
 }
 
-var _ search.LocalFiles = (*Library)(nil)
-
 // IsLocal reports whether an HTTP path belongs to a local folder. A cluster does not fetch it through another edge.
 func (l *Library) IsLocal(path string) bool {
 	if !l.hasFolders {
@@ -225,7 +223,7 @@ func (f *cachedFile) localRange(ctx context.Context, e *catalogEntry, name strin
 	}
 	file, info, err := e.folder.openFile(nameOf(f.url))
 	if errors.Is(err, errNoAsset) && f.uri != "" {
-		return nil, asset.FormatError(asset.DisplayName(f.uri) + " was not found in the folder")
+		return nil, index.FormatError(hlsfile.DisplayName(f.uri) + " was not found in the folder")
 	} else if err != nil {
 		return nil, err
 	}
@@ -233,7 +231,7 @@ func (f *cachedFile) localRange(ctx context.Context, e *catalogEntry, name strin
 	if err := f.checkLocalVersion(file, info); err != nil {
 		return nil, err
 	}
-	if f.isWhole(from, to) && f.size > asset.WholeFile {
+	if f.isWhole(from, to) && f.size > index.WholeFile {
 		return nil, f.tooLargeError()
 	}
 	size := max(0, min(to, f.size)-from)

@@ -39,7 +39,7 @@ func newTestFolder(t *testing.T, mounts string, names ...string) *testFolder {
 		d.write(name, []byte("content"))
 	}
 	o := Options{LocalPaths: true}
-	proxytest.Must(t, (*mountsFlag)(&o.Titles).Set(strings.ReplaceAll(mounts, "DIR", d.dir)))
+	proxytest.Must(t, (*mountsFlag)(&o.Mounts).Set(strings.ReplaceAll(mounts, "DIR", d.dir)))
 	others := &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
 		return errorResponse(http.StatusNotFound, "another origin").toHTTP(req), nil
 	}}
@@ -214,7 +214,7 @@ func TestFolderOptions(t *testing.T) {
 	// want is the URL of /v/a, after the folder, or part of the error.
 	f := func(localPaths bool, mount, want string) {
 		t.Helper()
-		o := Options{Titles: []string{strings.ReplaceAll(mount, "DIR", dir)}, LocalPaths: localPaths}
+		o := Options{Mounts: []string{strings.ReplaceAll(mount, "DIR", dir)}, LocalPaths: localPaths}
 		all, err := o.parseMounts()
 		got := fmt.Sprint(err, o.CheckFolders())
 		if err == nil && o.CheckFolders() == nil {

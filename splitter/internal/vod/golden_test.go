@@ -62,7 +62,7 @@ func testMedia(t testing.TB) memoryOrigin {
 // libraryOver returns a library that serves each file of origin at /vod/NAME, without a cache.
 func libraryOver(t testing.TB, origin http.RoundTripper, log *zap.Logger) *Library {
 	t.Helper()
-	l, err := New(Options{Titles: []string{"/vod/*=/*"}}, &proxytest.Upstream{RoundTripFunc: origin.RoundTrip}, log)
+	l, err := New(Options{Mounts: []string{"/vod/*=/*"}}, &proxytest.Upstream{RoundTripFunc: origin.RoundTrip}, log)
 	proxytest.Must(t, err)
 	l.ReadThrough(passthroughMode{l})
 	return l

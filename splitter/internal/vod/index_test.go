@@ -26,10 +26,10 @@ func (f sparseFile) ReadAt(b []byte, offset int64) (int, error) {
 	return len(b), nil
 }
 
-// Size implements asset.File.
+// Size implements index.File.
 func (f sparseFile) Size() int64 { return f.size }
 
-// Range implements asset.File.
+// Range implements index.File.
 func (f sparseFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	b := make([]byte, min(to, f.size)-from)
 	_, err := f.ReadAt(b, from)
@@ -87,7 +87,7 @@ func twoHourMP4(t testing.TB) sparseFile {
 func TestIndexCacheScalesWithBudget(t *testing.T) {
 	t.Parallel()
 	file := twoHourMP4(t)
-	l, err := New(Options{Titles: []string{"/vod/*=/*"}, MemoryBudget: 512 << 20},
+	l, err := New(Options{Mounts: []string{"/vod/*=/*"}, MemoryBudget: 512 << 20},
 		&proxytest.Upstream{RoundTripFunc: file.RoundTrip}, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	l.cache = l

@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A ladder has what the variants of an entry share. It is immutable. It stays in use while variants are missing, so
 // that a failing origin does not rename the segments of the others.
 type ladder struct {
 	versions map[int]string // of the variants without the plan, by number
-	plan     *asset.Plan    // nil if no variant needs one
+	plan     *index.Plan    // nil if no variant needs one
 	longest  time.Duration  // of the segments of all variants
 }
 
@@ -44,7 +44,7 @@ func (l *Library) ladderOf(ctx context.Context, e *catalogEntry, known []variant
 
 // newLadder plans a ladder, and returns its size.
 func (l *Library) newLadder(ctx context.Context, e *catalogEntry, all []variant) (*ladder, int64, error) {
-	x := &ladder{versions: map[int]string{}, plan: asset.CommonPlan(videoAssets(all))}
+	x := &ladder{versions: map[int]string{}, plan: index.CommonPlan(videoAssets(all))}
 	for _, v := range all {
 		o, err := l.openPlanned(ctx, e, v.number, x)
 		if err != nil {
@@ -55,7 +55,7 @@ func (l *Library) newLadder(ctx context.Context, e *catalogEntry, all []variant)
 	return x, int64(1024 + 8*len(all[0].Segments)), nil
 }
 
-func videoAssets(variants []variant) (all []*asset.Asset) {
+func videoAssets(variants []variant) (all []*index.Asset) {
 	for _, v := range variants {
 		if v.Head.HasVideo() {
 			all = append(all, v.Asset)
@@ -106,7 +106,7 @@ func (l *Library) alignVariants(ctx context.Context, e *catalogEntry, all []vari
 		}
 		all[i].Asset = o.asset
 	}
-	if !asset.AreAligned(videoAssets(all)) {
+	if !index.AreAligned(videoAssets(all)) {
 		l.warn(e.path, "the segments of the variants differ; encode them with keyframes at the same times")
 	}
 	return nil

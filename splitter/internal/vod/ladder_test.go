@@ -10,7 +10,7 @@ import (
 
 func ladderOver(t *testing.T, origin memoryOrigin, files string) viewer {
 	t.Helper()
-	l, err := New(Options{Titles: []string{"/vod/a=/{" + files + "}.mp4"}},
+	l, err := New(Options{Mounts: []string{"/vod/a=/{" + files + "}.mp4"}},
 		&proxytest.Upstream{RoundTripFunc: origin.RoundTrip}, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	l.ReadThrough(passthroughMode{l})

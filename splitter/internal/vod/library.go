@@ -34,6 +34,7 @@ import (
 	"golang.org/x/sync/singleflight"
 
 	"weir/proxy"
+	"weir/proxy/monitor/outcome"
 	"weir/proxy/sys/egress"
 	"weir/proxy/sys/hashlru"
 	"weir/splitter/internal/format/hls/hlsts"
@@ -53,6 +54,8 @@ type Library struct {
 	EmbedSites []string
 	// Converter derives AAC from other audio. It may be set before the first request.
 	Converter *segmentaudio.Converter
+	// OriginMetrics counts the responses of the servers that mounts name. It may be set before the first request.
+	OriginMetrics *outcome.OriginMetrics
 
 	mounts         []*mount // the first that matches a path wins
 	index          mountIndex
@@ -70,7 +73,7 @@ type Library struct {
 	thumbnails     *loadcache.Cache[*Thumbnail]       // by path and version
 	folderProbes   singleflight.Group
 	playoutBudget  *playout.MemoryBudget        // bounds the packets that are being played
-	join           string                       // see Options.Join
+	join           string                       // see Options.NVODJoin
 	channelFiles   map[string]string            // by the linear channel's path
 	skipped        sync.Map                     // []error by a value of channelFiles; see SkippedAssets
 	downOrigins    sync.Map                     // set of hosts that were logged as down
@@ -81,7 +84,7 @@ type Library struct {
 	limiter        *assetOpenLimiter
 }
 
-var _ proxy.UpstreamWrapper = (*Library)(nil)
+var _ proxy.Upstream = (*Library)(nil)
 
 // New returns a library in front of another upstream. Call ReadThrough before the first request.
 func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
@@ -99,7 +102,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		}
 	}
 	egress.LogUnused(log, directHosts(mounts))
-	window := cmp.Or(o.Window, defaultWindow)
+	window := cmp.Or(o.RTSPBuffer, defaultWindow)
 	return &Library{
 		Upstream:       next,
 		mounts:         mounts,
@@ -110,7 +113,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 		transport:      newTransport(),
 		loggedErrors:   logged,
 		warnings:       warnings,
-		join:           o.Join,
+		join:           o.NVODJoin,
 		channelFiles:   files,
 		assets:         loadcache.New[*parsedAsset](minIndexCacheSize+int64(o.MemoryBudget)/4, log),
 		uriTables:      loadcache.New[*playlistURIMap](uriCacheSize, log),
@@ -127,21 +130,7 @@ func New(o Options, next proxy.Upstream, log *zap.Logger) (*Library, error) {
 
 // ReadThrough makes the library fetch source files through first, the proxy's first request handler, so that the HTTP
 // cache stores them.
-func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.FetchWithLog(first, l.log) }
-
-// Unwrap implements proxy.UpstreamWrapper.
-func (l *Library) Unwrap() proxy.Upstream { return l.Upstream }
-
-// LibraryOf returns the library that u is or wraps, or nil.
-func LibraryOf(u proxy.Upstream) *Library {
-	switch u := u.(type) {
-	case *Library:
-		return u
-	case proxy.UpstreamWrapper:
-		return LibraryOf(u.Unwrap())
-	}
-	return nil
-}
+func (l *Library) ReadThrough(first proxy.Handler) { l.cache = proxy.Fetch(first, l.log) }
 
 // HasHTTPPath reports whether an HTTP path can belong to an asset. It does not contact the origin.
 func (l *Library) HasHTTPPath(path string) bool {
@@ -187,40 +176,42 @@ func (l *Library) find(at string) (*catalogEntry, string) {
 	return &catalogEntry{m, dir, m.resolve(dir)}, name
 }
 
-// RoundTrip implements http.RoundTripper.
-func (l *Library) RoundTrip(req *http.Request) (*http.Response, error) {
+// Fetch implements proxy.Upstream.
+func (l *Library) Fetch(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
 	if req.Method != http.MethodGet && req.Method != http.MethodHead {
-		return l.Upstream.RoundTrip(req)
+		return l.Upstream.Fetch(req, opts)
 	}
 	if entry, name := l.find(req.URL.Path); entry != nil && !entry.isRecording() {
-		return l.serve(req, entry, name)
+		return l.serve(req, opts, entry, name)
 	}
-	return l.serveOther(req)
+	return l.serveOther(req, opts)
 }
 
 // serveOther responds to a GET or HEAD that no asset serves, with a plain file from a local folder or from the next
 // upstream.
-func (l *Library) serveOther(req *http.Request) (*http.Response, error) {
+func (l *Library) serveOther(req *http.Request, opts proxy.FetchOptions) (*http.Response, error) {
 	if d, at := l.findDownload(req.URL.Path); d != "" && d.hasFile(at) {
-		return l.serveLocal(req, d, at)
+		return markOwn(l.serveLocal(req, d, at))
 	}
-	return l.Upstream.RoundTrip(req)
+	return l.Upstream.Fetch(req, opts)
 }
 
 // serve responds to an HTTP request for the file called name in an asset's directory.
-func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (res *http.Response, err error) {
+func (l *Library) serve(
+	req *http.Request, opts proxy.FetchOptions, entry *catalogEntry, name string,
+) (res *http.Response, err error) {
 	defer proxy.Recover(l.log, proxy.ScopeVOD, func(e error) { // most likely a malformed file has caused it
 		res, err = nil, &proxy.Refusal{Reason: proxy.OriginBad, Err: e}
 	})
 	at, err := l.resolveFile(req.Context(), entry, name)
 	if err == nil && entry.folder != "" {
-		return l.serveLocal(req, entry.folder, at)
+		return markOwn(l.serveLocal(req, entry.folder, at))
 	} else if err == nil {
-		return l.proxyFile(req, entry.mount, at)
+		return markOwn(l.proxyFile(req, opts, entry.mount, at))
 	}
 	var generated *generatedHTTPResponse
 	if errors.Is(err, errNoAsset) {
-		generated, err = l.respond(req, entry, name)
+		generated, err = l.respond(req, opts, entry, name)
 	}
 	var cause *unplayableError
 	switch {
@@ -228,10 +219,10 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 		if entry.folder != "" && generated.maxAge == playlistTTL {
 			generated.maxAge = localPlaylistTTL
 		}
-		return generated.toHTTP(req), nil
+		return markOwn(generated.toHTTP(req), nil)
 	case errors.Is(err, errNoAsset):
 		l.logMissing(entry)
-		res, err := l.serveOther(req)
+		res, err := l.serveOther(req, opts)
 		if err != nil && proxy.Refused(err).Reason == proxy.NoOrigin {
 			return errorResponse(http.StatusNotFound, "The VOD asset was not found.").toHTTP(req), nil
 		}
@@ -245,6 +236,14 @@ func (l *Library) serve(req *http.Request, entry *catalogEntry, name string) (re
 			nil
 	}
 	return nil, err
+}
+
+// markOwn spares a response the cache's checks of viewers, each of which would make the library read a whole segment.
+func markOwn(res *http.Response, err error) (*http.Response, error) {
+	if err == nil {
+		res.Header.Set(proxy.OwnMediaHeader, "1")
+	}
+	return res, err
 }
 
 // logMissing logs the source URL of an asset that was not found, so that an operator can spot a mistake in the -vod
@@ -270,7 +269,9 @@ func (l *Library) logUnplayable(e *catalogEntry, cause error) {
 }
 
 // respond generates the response for the file called name in an asset's directory, such as a playlist or a segment.
-func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+func (l *Library) respond(
+	req *http.Request, opts proxy.FetchOptions, e *catalogEntry, name string,
+) (*generatedHTTPResponse, error) {
 	ctx := req.Context()
 	name, isTS := hlsts.PlaylistSource(name, indexName)
 	switch name {
@@ -284,10 +285,10 @@ func (l *Library) respond(req *http.Request, e *catalogEntry, name string) (*gen
 		return l.nvodPlaylist(ctx, e, req.URL.RawQuery, isTS)
 	}
 	if segment, ok := hlsts.ParseSegment(name); ok {
-		return l.tsSegment(req, e, segment)
+		return l.tsSegment(req, opts, e, segment)
 	}
 	if path.Ext(name) == ".m3u8" {
 		return l.mediaPlaylistResponse(ctx, e, name, isTS)
 	}
-	return l.mediaResponse(req, e, name)
+	return l.mediaResponse(req, opts, e, name)
 }

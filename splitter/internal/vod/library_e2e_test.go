@@ -74,7 +74,7 @@ func startOrigin(t *testing.T, flags ...string) (*testOrigin, func(path string) 
 	t.Cleanup(o.Close)
 	var opt Options
 	for _, f := range flags {
-		opt.Titles = append(opt.Titles, strings.ReplaceAll(f, "ORIGIN", o.URL))
+		opt.Mounts = append(opt.Mounts, strings.ReplaceAll(f, "ORIGIN", o.URL))
 	}
 	others := &proxytest.Upstream{RoundTripFunc: func(req *http.Request) (*http.Response, error) {
 		return errorResponse(http.StatusTeapot, "another origin").toHTTP(req), nil

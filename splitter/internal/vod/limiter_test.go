@@ -62,7 +62,7 @@ func TestStalledOriginDoesNotBlockOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		media := testMedia(t)
 		var stalled atomic.Int64
-		l, err := New(Options{Titles: []string{"/slow/*=/slow/*", "/fast/*=/fast/*"}}, &proxytest.Upstream{
+		l, err := New(Options{Mounts: []string{"/slow/*=/slow/*", "/fast/*=/fast/*"}}, &proxytest.Upstream{
 			RoundTripFunc: func(req *http.Request) (*http.Response, error) {
 				if strings.HasPrefix(req.URL.Path, "/fast/") {
 					return media.RoundTrip(req)

@@ -12,7 +12,7 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/output/segmentaudio"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // maxManifestSize bounds an MPD, which lists every segment of every variant.
@@ -49,10 +49,10 @@ func (l *Library) manifest(ctx context.Context, e *catalogEntry, query url.Value
 
 func describeMPD(p program) *manifest.MPD {
 	var mpd manifest.MPD
-	period := manifest.Period{Start: time.Duration(asset.StartDate.UnixNano()), Splices: p.variants[0].Splices}
-	videos := map[string]*asset.Asset{}
+	period := manifest.Period{Start: time.Duration(index.StartDate.UnixNano()), Splices: p.variants[0].Splices}
+	videos := map[string]*index.Asset{}
 	period.AreAligned = func(a, b *manifest.Representation) bool {
-		return asset.AreAligned([]*asset.Asset{videos[a.Key], videos[b.Key]})
+		return index.AreAligned([]*index.Asset{videos[a.Key], videos[b.Key]})
 	}
 	for _, v := range p.variants {
 		mpd.Duration = max(mpd.Duration, v.Duration()-v.LeadIn)

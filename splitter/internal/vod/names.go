@@ -8,7 +8,7 @@ import (
 
 	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/media"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // File names in an asset's directory.
@@ -37,12 +37,12 @@ func playlistName(variant int) string { return fmt.Sprintf("%s%d.m3u8", namePref
 const videoOnlySuffix = "_video.m3u8"
 
 // cutVideoOnly returns the usual name of a media playlist, and the track that the named one has: the first, or
-// asset.AllTracks.
+// index.AllTracks.
 func cutVideoOnly(name string) (usual string, track int) {
 	if stem, ok := strings.CutSuffix(name, videoOnlySuffix); ok {
 		return stem + ".m3u8", 0
 	}
-	return name, asset.AllTracks
+	return name, index.AllTracks
 }
 
 // renditionPlaylistName returns the name of the media playlist of an audio or subtitle rendition.
@@ -101,7 +101,7 @@ func parseVariantName(name, ext string) (variant int, ok bool) {
 type segmentName struct {
 	variant int
 	version string
-	track   int // a track index, or asset.AllTracks
+	track   int // a track index, or index.AllTracks
 	number  int
 	loop    int64 // on a near-VOD channel, the number of completed loops
 
@@ -121,7 +121,7 @@ func (n segmentName) prefix() string {
 		track = n.key + "--" + n.revision
 	case n.key != "":
 		track = n.key
-	case n.track != asset.AllTracks:
+	case n.track != index.AllTracks:
 		track = strconv.Itoa(n.track)
 	}
 	if n.hasEvents {
@@ -153,7 +153,7 @@ func parseSegmentName(name string) (p segmentName, ok bool) {
 		return p, false
 	}
 	p.variant, _ = strconv.Atoi(fields[0])
-	p.version, p.track, p.number = fields[1], asset.AllTracks, -1
+	p.version, p.track, p.number = fields[1], index.AllTracks, -1
 	if isRenditionKey(fields[2]) {
 		p.key, p.revision, _ = strings.Cut(fields[2], "--")
 		p.isWebVTT = path.Ext(name) == ".vtt"

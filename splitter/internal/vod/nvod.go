@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // In near-VOD, an asset loops on several channels with staggered start times. A viewer joins the channel closest to the
@@ -29,14 +29,14 @@ const (
 
 // An nvodChannelSet is the set of near-VOD channels of one asset.
 type nvodChannelSet struct {
-	*asset.Asset
+	*index.Asset
 	count     int64
 	recording *rtspRecording // nil for a file
 }
 
 // newCarousel returns the near-VOD channels of an asset. Their start times are spread evenly over its duration, about
 // stagger apart.
-func newCarousel(a *asset.Asset, stagger time.Duration) nvodChannelSet {
+func newCarousel(a *index.Asset, stagger time.Duration) nvodChannelSet {
 	return nvodChannelSet{Asset: a, count: int64(ChannelCount(a.Loop, stagger))}
 }
 

@@ -8,23 +8,23 @@ import (
 	"testing"
 	"time"
 
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // assetWithSegments returns an asset whose segments have the given durations in seconds.
-func assetWithSegments(duration ...float64) *asset.Asset {
-	f := &asset.Asset{Version: "ab"}
+func assetWithSegments(duration ...float64) *index.Asset {
+	f := &index.Asset{Version: "ab"}
 	at := 80 * time.Millisecond
 	for _, l := range duration {
 		d := time.Duration(l * float64(time.Second))
-		f.Segments = append(f.Segments, asset.Segment{Begins: at, Lasts: d})
+		f.Segments = append(f.Segments, index.Segment{Begins: at, Lasts: d})
 		at += d
 		f.Loop += d
 	}
 	return f
 }
 
-// Each -splitter.join policy picks the closest channel on its side of the wanted position.
+// Each -vod.nvod-join policy picks the closest channel on its side of the wanted position.
 func TestPickChannel(t *testing.T) {
 	c := newCarousel(assetWithSegments(slices.Repeat([]float64{4}, 900)...), defaultStagger) // one hour
 	if c.count != 12 {
@@ -78,7 +78,7 @@ func TestChannelPlaylistIsContinuous(t *testing.T) {
 	newest, dates := 0, map[int]time.Time{}
 	duration := map[int]time.Duration{}
 	for range 100 {
-		text := string(c.playlist(0, 0, asset.AllTracks, now).AppendHLS(nil))
+		text := string(c.playlist(0, 0, index.AllTracks, now).AppendHLS(nil))
 		_, rest, _ := strings.Cut(text, "MEDIA-SEQUENCE:")
 		number, _ := strconv.Atoi(rest[:strings.IndexByte(rest, '\n')])
 		all := datedSegment.FindAllStringSubmatch(text, -1)

@@ -10,6 +10,7 @@ import (
 	"weak"
 
 	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 // A parsedAsset is a parsed asset with the versions of the files that it was read from.
 type parsedAsset struct {
 	variantRef
-	asset    *asset.Asset
+	asset    *index.Asset
 	versions fileVersions // of the source file and the playlists that it references
 	opened   time.Time
 }
@@ -36,7 +37,7 @@ type variantRef struct {
 	origin  string // see mount.origin
 	variant int    // index in the file's multivariant playlist
 
-	plan *asset.Plan // nil for the segments that the file has on its own
+	plan *index.Plan // nil for the segments that the file has on its own
 }
 
 // cacheKey returns the variant's key in the index cache.
@@ -48,7 +49,7 @@ func (v *variantRef) cacheKey() string {
 }
 
 // An unplayableError is a defect of a source file. Its text is safe to show to viewers.
-type unplayableError struct{ asset.FormatError }
+type unplayableError struct{ index.FormatError }
 
 // variantRef returns the variant that a number in a URL denotes. number%maxVariants selects one of the entry's source
 // files, and number/maxVariants selects a variant in that file's multivariant playlist.
@@ -122,7 +123,7 @@ func (l *Library) revalidate(ctx context.Context, o *parsedAsset) error {
 	for path, version := range o.versions {
 		file := &cachedFile{library: l, path: path, fileVersion: version, mustRevalidate: true}
 		_, err := file.Range(ctx, 0, 1)
-		if cause := asset.FormatError(""); errors.As(err, &cause) || errors.Is(err, errNoAsset) && path != o.path {
+		if cause := index.FormatError(""); errors.As(err, &cause) || errors.Is(err, errNoAsset) && path != o.path {
 			return errChanged
 		}
 		if err != nil {
@@ -151,7 +152,7 @@ func (l *Library) fileOf(o *parsedAsset) *cachedFile {
 // loadAsset opens an asset within the memory limit, and returns the size of its index.
 func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, int64, error) {
 	var file *cachedFile
-	var a *asset.Asset
+	var a *index.Asset
 	err := l.limiter.do(ctx, v.origin, func(memory *memoryReservation) (err error) {
 		ctx, cancel := context.WithTimeout(ctx, readTimeout)
 		defer cancel()
@@ -166,10 +167,10 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, i
 		}
 		return err
 	})
-	if cause := asset.FormatError(""); errors.As(err, &cause) {
+	if cause := index.FormatError(""); errors.As(err, &cause) {
 		err = &unplayableError{cause}
 	}
-	if errors.Is(err, asset.ErrNotFound) {
+	if errors.Is(err, index.ErrNotFound) {
 		err = errNoSegment
 	}
 	if err != nil {
@@ -181,9 +182,9 @@ func (l *Library) loadAsset(ctx context.Context, v *variantRef) (*parsedAsset, i
 
 // intern returns an earlier copy of asset a if one with the same version is still in memory, and a otherwise. An asset
 // is reopened after an eviction or a re-upload, and a second copy of its index would take megabytes.
-func (l *Library) intern(name string, a *asset.Asset) *asset.Asset {
+func (l *Library) intern(name string, a *index.Asset) *index.Asset {
 	if ref, ok := l.inUse.Load(name); ok {
-		if old := ref.(weak.Pointer[asset.Asset]).Value(); old != nil && old.IsSame(a) {
+		if old := ref.(weak.Pointer[index.Asset]).Value(); old != nil && old.IsSame(a) {
 			return old
 		}
 	}

@@ -18,18 +18,18 @@ import (
 
 // Options configures a Library.
 type Options struct {
-	// Titles are mounts of the form PATH=URL#option,option. A * in both PATH and URL matches any name, and {a,b} in the
+	// Mounts have the form PATH=URL#option,option. A * in both PATH and URL matches any name, and {a,b} in the
 	// URL lists variants of the same asset.
-	Titles []string
+	Mounts []string
 	// LocalPaths makes a mount's URL that is only an absolute path name local files, if they exist. Otherwise it is a
 	// path at the next upstream. The weir command sets it on an edge that can have no HTTP origin.
 	LocalPaths bool
 	// Exports is the value of -timeshift.export. Its folders may be missing until the first export creates them.
 	Exports string
-	// Join selects the channel that a near-VOD viewer joins: closest, next or prior.
-	Join string // default closest
-	// Window bounds the buffer for recordings at RTSP origins.
-	Window RecordingBufferLimits // default 1m,256MiB
+	// NVODJoin selects the channel that a near-VOD viewer joins: closest, next or prior.
+	NVODJoin string // default closest
+	// RTSPBuffer bounds the buffer for recordings at RTSP origins.
+	RTSPBuffer RecordingBufferLimits // default 1m,256MiB
 	// Channels are linear channels of the form PATH=FILE, where FILE lists the assets to play, or
 	// PATH=#asset=PATH,asset=PATH.
 	Channels []string
@@ -44,22 +44,22 @@ type Options struct {
 // Flags declares the VOD flags on fs.
 func Flags(fs *flag.FlagSet) *Options {
 	o := &Options{}
-	fs.Var((*mountsFlag)(&o.Titles), "splitter.title",
+	fs.Var((*mountsFlag)(&o.Mounts), "vod",
 		"`PATH=URL` serves MP4, Matroska, MPEG-TS or HLS files as VOD over HLS, DASH and RTSP, from a folder as in "+
 			"/vod=file:///srv/videos, or from an HTTP origin as in /vod/*=http://10.0.0.7/videos/*.mp4. Recordings "+
 			"at an RTSP origin are served over RTSP. Repeatable; "+
 			"{720,1080} in the URL lists variants. "+new(mount).options().Usage())
-	fs.StringVar(&o.Join, "splitter.join", joinClosest,
+	fs.StringVar(&o.NVODJoin, "vod.nvod-join", joinClosest,
 		"`closest|next|prior` selects the near-VOD channel that a viewer joins after a seek: the closest one, or "+
 			"the closest one after or before the position")
-	o.Window = defaultWindow
-	fs.Var(&o.Window, "splitter.window",
+	o.RTSPBuffer = defaultWindow
+	fs.Var(&o.RTSPBuffer, "vod.rtsp-buffer",
 		"`TIME,BYTES` sets how long a recording from an RTSP origin stays in memory for later viewers, and the "+
 			"total size of that buffer. Either part may be omitted")
-	fs.Var(&o.Memory, "splitter.title-memory",
+	fs.Var(&o.Memory, "vod.memory",
 		"maximum `bytes` of VOD media held for RTSP viewers, about 2 to 4 MB per viewer at 4 Mbit/s. Further "+
 			"viewers get status 453; 0 means no limit")
-	fs.Var((*channelsFlag)(&o.Channels), "splitter.channel",
+	fs.Var((*channelsFlag)(&o.Channels), "channel",
 		"`PATH=FILE` serves a linear channel that loops the VOD assets listed in a YAML file, one "+
 			"\"- /vod/movie\" per line, or inline as PATH=#asset=/vod/a,asset=/vod/b. Repeatable")
 	return o
@@ -69,12 +69,12 @@ func Flags(fs *flag.FlagSet) *Options {
 func (o *Options) Validate() error {
 	_, err := o.parseMounts()
 	_, otherErr := o.parseChannels()
-	otherErr = errors.Join(otherErr, o.Window.validate())
-	switch o.Join {
+	otherErr = errors.Join(otherErr, o.RTSPBuffer.validate())
+	switch o.NVODJoin {
 	case "", joinClosest, joinNext, joinPrior:
 		return errors.Join(err, otherErr)
 	}
-	return errors.Join(err, otherErr, fmt.Errorf("-vod.nvod-join %s: must be closest, next or prior", o.Join))
+	return errors.Join(err, otherErr, fmt.Errorf("-vod.nvod-join %s: must be closest, next or prior", o.NVODJoin))
 }
 
 // CheckFolders reports the mounts that cannot work now although they are valid: those whose folder is missing, and with
@@ -82,7 +82,7 @@ func (o *Options) Validate() error {
 // folder may be mounted later, and a reload may add an origin.
 func (o *Options) CheckFolders() error {
 	var errs []error
-	for _, s := range o.Titles {
+	for _, s := range o.Mounts {
 		m, err := o.parseMount(s)
 		switch {
 		case err != nil:
@@ -201,7 +201,7 @@ type mount struct {
 
 func (o *Options) parseMounts() (all []*mount, err error) {
 	var errs []error
-	for _, s := range o.Titles {
+	for _, s := range o.Mounts {
 		t, err := o.parseMount(s)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("-vod %s: %w", redact(s), err))

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 func TestMountResolvesPaths(t *testing.T) {
@@ -39,7 +39,7 @@ func TestMountResolvesPaths(t *testing.T) {
 func TestInvalidMounts(t *testing.T) {
 	f := func(flag, want string) {
 		t.Helper()
-		err := (&Options{Titles: []string{flag}}).Validate()
+		err := (&Options{Mounts: []string{flag}}).Validate()
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "secret") {
 			t.Errorf("%s: %v, want %q", flag, err, want)
 		}
@@ -98,12 +98,12 @@ func TestInlineChannelList(t *testing.T) {
 // A segment name survives a round trip, and no other spelling of it is accepted.
 func TestSegmentNamesAreCanonical(t *testing.T) {
 	for _, p := range []segmentName{
-		{variant: 0, version: "ab12", track: asset.AllTracks, number: -1},
-		{variant: 3, version: "ab12", track: asset.AllTracks, number: 700},
+		{variant: 0, version: "ab12", track: index.AllTracks, number: -1},
+		{variant: 3, version: "ab12", track: index.AllTracks, number: 700},
 		{variant: 0, version: "ab12", track: 1, number: 0},
-		{version: "ab12", track: asset.AllTracks, key: "text-de-2", revision: "cd34", isWebVTT: true},
+		{version: "ab12", track: index.AllTracks, key: "text-de-2", revision: "cd34", isWebVTT: true},
 		{variant: 0, version: "ab12", track: 0, number: -1},
-		{variant: 0, version: "ab12", track: asset.AllTracks, number: 3, loop: 70000},
+		{variant: 0, version: "ab12", track: index.AllTracks, number: 3, loop: 70000},
 	} {
 		if got, ok := parseSegmentName(p.String()); !ok || got != p {
 			t.Errorf("%s: %+v, %v, want %+v", p, got, ok, p)

@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -119,8 +121,8 @@ func newTransport() *http.Transport {
 
 // proxyFile forwards a request for a source file to its origin. It hides the HLS content type, so that the cache does
 // not treat a source playlist as one for players.
-func (l *Library) proxyFile(req *http.Request, m *mount, at string) (*http.Response, error) {
-	res, err := l.requestFile(req, m, at)
+func (l *Library) proxyFile(req *http.Request, opts proxy.FetchOptions, m *mount, at string) (*http.Response, error) {
+	res, err := l.requestFile(req, opts, m, at)
 	if err != nil {
 		return nil, err
 	}
@@ -136,27 +138,38 @@ func (l *Library) proxyFile(req *http.Request, m *mount, at string) (*http.Respo
 
 // requestFile is requestOrigin, but tries a literal + if the origin has no file with an escaped one. Some origins do
 // not decode paths, and S3's own links have a + for each space.
-func (l *Library) requestFile(req *http.Request, m *mount, at string) (*http.Response, error) {
-	res, err := l.requestOrigin(req, m, at)
+func (l *Library) requestFile(req *http.Request, opts proxy.FetchOptions, m *mount, at string) (*http.Response, error) {
+	res, err := l.requestOrigin(req, opts, m, at)
 	name, _, _ := strings.Cut(at, "?")
 	hasOtherSpelling := m.access.bucket == nil && strings.Contains(name, "%2B")
 	if err != nil || !hasOtherSpelling || search.OfHTTP(res).Verdict != search.Lacks {
 		return res, err
 	}
 	res.Body.Close() //nolint:errcheck // the body is not needed
-	return l.requestOrigin(req, m, strings.ReplaceAll(name, "%2B", "+")+at[len(name):])
+	return l.requestOrigin(req, opts, m, strings.ReplaceAll(name, "%2B", "+")+at[len(name):])
 }
 
-func (l *Library) requestOrigin(req *http.Request, m *mount, at string) (*http.Response, error) {
+// sourceHeaders are all that the origin of a source file gets of a request, since every viewer of the asset shares the
+// response. They lack Accept-Encoding, because ranges must refer to the stored bytes.
+var sourceHeaders = []string{
+	"Cache-Control", "If-Match", "If-Modified-Since", "If-None-Match", "If-Range", "If-Unmodified-Since", "Range", "Via",
+	outcome.IDHeader, outcome.ParentHeader, outcome.StateHeader,
+}
+
+func (l *Library) requestOrigin(
+	req *http.Request, opts proxy.FetchOptions, m *mount, at string,
+) (*http.Response, error) {
 	u, err := url.Parse(at)
 	if err != nil {
 		return nil, &proxy.Refusal{Reason: proxy.NotFound, Err: err}
 	}
-	out := req.Clone(search.ForEdge(req.Context()))
+	out := req.Clone(req.Context())
 	out.URL, out.Host, out.RequestURI = u, "", ""
-	out.Header.Del("Accept-Encoding") // ranges must refer to the stored bytes
+	maps.DeleteFunc(out.Header, func(name string, _ []string) bool { return !slices.Contains(sourceHeaders, name) })
+	out.Header.Set("User-Agent", "Weir")
 	if u.Host == "" {
-		return l.Upstream.RoundTrip(out)
+		opts.IsForEdge = true
+		return l.Upstream.Fetch(out, opts)
 	}
 	if out, err = m.access.authorize(out); err != nil {
 		return nil, err
@@ -187,8 +200,8 @@ func (l *Library) exchange(out *http.Request, m *mount) (*http.Response, error) 
 	trace.BeginAttempt(host, false)
 	res, err := m.access.roundTrip(out, l.transport)
 	trace.SetSupplier(host, false)
-	if upstream, ok := l.Upstream.(outcome.MeteredUpstream); ok {
-		upstream.OriginMetrics().NewMeter(host, true).AddResponse(out.Context(), res, time.Since(began))
+	if l.OriginMetrics != nil {
+		l.OriginMetrics.NewMeter(host, true).AddResponse(out.Context(), res, time.Since(began))
 	}
 	return res, err
 }

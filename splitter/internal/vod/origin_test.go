@@ -28,7 +28,7 @@ func TestObjectStoreBehindAProxy(t *testing.T) {
 	defer store.Close()
 	t.Setenv("HTTP_PROXY", store.URL)
 	t.Setenv("http_proxy", store.URL)
-	l, err := New(Options{Titles: []string{"/*=http://store.invalid/*.mp4#proxy,subtitles=en"}}, nil,
+	l, err := New(Options{Mounts: []string{"/*=http://store.invalid/*.mp4#proxy,subtitles=en"}}, nil,
 		proxytest.Logger(t))
 	proxytest.Must(t, err)
 	get := func(name string, file int) error {
@@ -54,9 +54,14 @@ func TestObjectStoreBehindAProxy(t *testing.T) {
 
 func TestSecretWithASlashIsNotPrinted(t *testing.T) {
 	for _, secret := range []string{"/Secr3t", "12/Secr3t", "a/Secr3t"} {
-		o := Options{Titles: []string{"/*=http://KEY:" + secret + "@store.invalid/films/*.mp4#s3=auto"}}
+		o := Options{Mounts: []string{"/*=http://KEY:" + secret + "@store.invalid/films/*.mp4#s3=auto"}}
 		if err := o.Validate(); !errors.Is(err, errUserinfo) || strings.Contains(err.Error(), "Secr3t") {
 			t.Errorf("%s: %v", secret, err)
 		}
 	}
+}
+
+// RoundTrip is Fetch without options, so that a library can be the transport of a client.
+func (l *Library) RoundTrip(req *http.Request) (*http.Response, error) {
+	return l.Fetch(req, proxy.FetchOptions{})
 }

@@ -10,7 +10,7 @@ import (
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/output/segmentaudio"
 	"weir/splitter/internal/page"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // Assets returns the paths of the assets that have a player page, and a mount of their own.
@@ -102,7 +102,7 @@ func (v variant) pageTracks(renditions []rendition) (all []page.Track) {
 // pageAudio returns all audio tracks of the file. The default is the best, even if it is left out.
 func (v variant) pageAudio(renditions []rendition) (all []page.Track) {
 	var tracks []media.Track
-	add := func(x asset.TrackInfo, key, codec string) {
+	add := func(x index.TrackInfo, key, codec string) {
 		x.ID = len(all)
 		format, _, _ := strings.Cut(x.Format, " audio")
 		tracks = append(tracks, x.Track)

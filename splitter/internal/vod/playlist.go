@@ -17,12 +17,12 @@ import (
 	"weir/splitter/internal/format/manifest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/output/segmentaudio"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A variant is a playable asset of a catalog entry, with the number that names it in URLs.
 type variant struct {
-	*asset.Asset
+	*index.Asset
 	number int
 }
 
@@ -53,7 +53,7 @@ func (l *Library) openVariants(ctx context.Context, e *catalogEntry) (all []vari
 
 // A variantOpenResult is the outcome of opening one variant.
 type variantOpenResult struct {
-	asset *asset.Asset
+	asset *index.Asset
 	err   error
 }
 
@@ -230,7 +230,7 @@ func (l *Library) findPlaylist(ctx context.Context, e *catalogEntry, name string
 }
 
 // mediaPlaylist returns the on-demand HLS media playlist of the segments that are called name, but for their number.
-func mediaPlaylist(a *asset.Asset, in *ladder, name segmentName) *manifest.MediaPlaylist {
+func mediaPlaylist(a *index.Asset, in *ladder, name segmentName) *manifest.MediaPlaylist {
 	p := manifest.MediaPlaylist{
 		TargetDuration: targetDuration(in.longest), IsVOD: true, Start: a.LeadIn, Splices: a.Splices,
 		Segments: make([]manifest.Segment, len(a.Segments)),
@@ -278,7 +278,9 @@ func (l *Library) openSegment(ctx context.Context, e *catalogEntry, name string)
 }
 
 // mediaResponse returns the init segment or media segment with the given name.
-func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string) (*generatedHTTPResponse, error) {
+func (l *Library) mediaResponse(
+	req *http.Request, opts proxy.FetchOptions, e *catalogEntry, name string,
+) (*generatedHTTPResponse, error) {
 	ctx := req.Context()
 	o, seg, err := l.openSegment(ctx, e, name)
 	if err != nil {
@@ -291,16 +293,16 @@ func (l *Library) mediaResponse(req *http.Request, e *catalogEntry, name string)
 	if seg.key != "" {
 		err = l.muxRendition(ctx, e, variant{o.asset, seg.variant}, from, seg, res)
 	} else {
-		from.prepareSegment(req, seg)
+		from.prepareSegment(req, opts, seg)
 		res.segment, err = muxSegment(ctx, o, from, seg)
 	}
 	l.warn(e.path, l.warningsOf(o.asset)...)
-	var cause asset.FormatError
+	var cause index.FormatError
 	switch {
 	case errors.Is(err, errChanged):
 		l.evict(o)
 		return nil, errNoSegment
-	case errors.Is(err, asset.ErrNotFound):
+	case errors.Is(err, index.ErrNotFound):
 		return nil, errNoSegment
 	case errors.As(err, &cause):
 		return nil, &unplayableError{cause}
@@ -324,13 +326,13 @@ func muxSegment(ctx context.Context, o *parsedAsset, from *cachedFile, n segment
 		body.parts = slices.Insert(body.parts, 0, events...)
 		return body, err
 	}
-	if n.track == asset.AllTracks {
+	if n.track == index.AllTracks {
 		return &segmentBody{parts: [][]byte{o.asset.Head.Bytes}}, nil
 	}
 	if n.track >= 0 && n.track < len(o.asset.Head.Configs()) {
 		return &segmentBody{parts: [][]byte{o.asset.Head.Track(n.track).Bytes}}, nil
 	}
-	return nil, asset.ErrNotFound
+	return nil, index.ErrNotFound
 }
 
 // milliseconds rounds d to whole milliseconds.

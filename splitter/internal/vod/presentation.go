@@ -11,17 +11,14 @@ import (
 
 	"weir/proxy"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/playout"
 	"weir/splitter/internal/vod/rtspcache"
 )
 
-// Reel is the field name under which a Presentation embeds its playout.RTPAsset. It is part of the released API.
-type Reel = playout.RTPAsset
-
 // A Presentation is a VOD asset as an RTSP viewer sees it.
 type Presentation struct {
-	*Reel
+	*playout.RTPAsset
 	Path    string // of the asset on this edge
 	Version string // changes when the asset is replaced
 	Near    bool   // viewers share near-VOD channels instead of playing on demand
@@ -86,15 +83,15 @@ func (l *Library) presentAsset(ctx context.Context, e *catalogEntry) (*Presentat
 	}
 	p := &Presentation{Path: e.path, Version: o.asset.Version, carousel: newCarousel(o.asset, e.stagger), join: l.join}
 	p.Near = e.isNVOD && p.carousel.canLoop()
-	p.Reel, err = playout.New(o.asset, path.Base(e.path), func(ctx context.Context, n int) (*playout.Segment, error) {
+	p.RTPAsset, err = playout.New(o.asset, path.Base(e.path), func(ctx context.Context, n int) (*playout.Segment, error) {
 		key := fmt.Sprint(o.path, " ", o.asset.Version, " ", n)
 		return l.packets.Get(ctx, key, func(ctx context.Context) (*playout.Segment, int64, error) {
-			return l.packetize(ctx, p.Reel, o, n)
+			return l.packetize(ctx, p.RTPAsset, o, n)
 		})
 	})
 	if errors.Is(err, playout.ErrNoTracks) {
 		cause := fmt.Sprintf("%v; found %s", err, codec.Name(o.asset.Head.Codecs))
-		return nil, &unplayableError{asset.FormatError(cause)}
+		return nil, &unplayableError{index.FormatError(cause)}
 	} else if err != nil {
 		return nil, err
 	}
@@ -119,7 +116,7 @@ func (l *Library) packetize(
 		}
 	}
 	l.warn(path.Dir(o.path), o.asset.Warnings()...)
-	if cause := asset.FormatError(""); errors.As(err, &cause) {
+	if cause := index.FormatError(""); errors.As(err, &cause) {
 		l.log.Warn("cannot read a segment of a VOD asset", zap.String("path", o.path), zap.Error(err))
 	}
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/sys/host"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/internal/vod/rtspcache"
 )
 
@@ -136,10 +136,10 @@ func (l *Library) openRecording(ctx context.Context, e *catalogEntry) (*Presenta
 		if err != nil {
 			return nil, proxy.Refused(err)
 		}
-		c := newCarousel(&asset.Asset{Loop: r.Lasts}, e.stagger)
+		c := newCarousel(&index.Asset{Loop: r.Lasts}, e.stagger)
 		c.recording = r
 		return &Presentation{
-			Reel: r.NewReader().Program(true), Path: e.path, Version: fmt.Sprintf("%p", r),
+			RTPAsset: r.NewReader().Program(true), Path: e.path, Version: fmt.Sprintf("%p", r),
 			Near: e.isNVOD && c.canLoop(), carousel: c, join: l.join, recording: r,
 		}, nil
 	}
@@ -153,7 +153,7 @@ func (p *Presentation) forChannel() *Presentation {
 	}
 	c := *p
 	c.reader = p.recording.NewReader()
-	c.Reel = c.reader.Program(false)
+	c.RTPAsset = c.reader.Program(false)
 	return &c
 }
 

@@ -15,7 +15,7 @@ func TestDownRTSPOriginIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	origin := proxytest.ClosedAddr(t)
 	core, message := observer.New(zap.WarnLevel)
-	titles, err := New(Options{Titles: []string{"/film=rtsp://user:secret@" + origin + "/film"}},
+	titles, err := New(Options{Mounts: []string{"/film=rtsp://user:secret@" + origin + "/film"}},
 		&proxytest.Upstream{}, zap.New(core))
 	proxytest.Must(t, err)
 	for range 2 {

@@ -7,7 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/hlsfile"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // The files that an origin's HLS playlist references get names in the asset's directory, so that the cache treats them
@@ -75,8 +76,8 @@ func (l *Library) loadURITable(ctx context.Context, at string, mustRevalidate bo
 	ctx, cancel := context.WithTimeout(ctx, readTimeout)
 	defer cancel()
 	s := &cachedFile{library: l, path: at, uri: path.Base(at), mustRevalidate: mustRevalidate}
-	all, err := asset.ReferencedURIs(ctx, s)
-	if cause := asset.FormatError(""); errors.As(err, &cause) {
+	all, err := hlsfile.ReferencedURIs(ctx, s)
+	if cause := index.FormatError(""); errors.As(err, &cause) {
 		err = errNoAsset
 	}
 	if err != nil {

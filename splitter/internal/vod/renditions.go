@@ -13,17 +13,17 @@ import (
 	"weir/splitter/internal/media/ffmpeg"
 	"weir/splitter/internal/media/subtitle"
 	"weir/splitter/internal/output/segmentaudio"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A rendition is an audio or subtitle track of a variant, with a playlist and segments of its own.
 type rendition struct {
-	*asset.Alternate
+	*index.Alternate
 	of   variant
 	key  string      // see media.Keys
 	name segmentName // of its init segment
 
-	source *asset.Alternate // from which it is derived, or nil
+	source *index.Alternate // from which it is derived, or nil
 }
 
 // renditionsOf returns the audio tracks of a variant, the main one first, and its subtitles.
@@ -34,7 +34,7 @@ func (l *Library) renditionsOf(
 	if err != nil {
 		return nil, 0, err
 	}
-	var alternates []asset.Alternate
+	var alternates []index.Alternate
 	main, mainIndex := v.MainAudio()
 	if mainIndex >= 0 {
 		alternates = append(alternates, main)
@@ -118,7 +118,7 @@ func (p *program) hasAudioRenditions() bool {
 	if len(p.audio) != 1 {
 		return len(p.audio) > 1
 	}
-	isLeftOut := func(t asset.TrackInfo) bool { return t.Kind == media.Audio && t.Omission != "" }
+	isLeftOut := func(t index.TrackInfo) bool { return t.Kind == media.Audio && t.Omission != "" }
 	r := p.audio[0]
 	isMain := r.name.key == ""
 	return !isMain || r.Language != "" && slices.ContainsFunc(r.of.TrackInfos(), isLeftOut)

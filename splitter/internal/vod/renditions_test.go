@@ -253,7 +253,7 @@ func TestSidecarsAtOrigin(t *testing.T) {
 		"movie-1080.mp4": clip, "movie-1440.mp4": clip, "movie.en.srt": srt("Hello"), "movie.fr.srt": srt("Unlisted"),
 		"movie.de.forced.vtt": []byte("WEBVTT\n\n00:01.000 --> 00:02.000\nHallo\n"),
 	}
-	l, err := New(Options{Titles: []string{"/vod/*=/*-{1080,1440}.mp4#subtitles=en+de.forced+es"}},
+	l, err := New(Options{Mounts: []string{"/vod/*=/*-{1080,1440}.mp4#subtitles=en+de.forced+es"}},
 		&proxytest.Upstream{RoundTripFunc: origin.RoundTrip}, proxytest.Logger(t))
 	proxytest.Must(t, err)
 	l.ReadThrough(passthroughMode{l})

@@ -31,6 +31,7 @@ const (
 func errorResponse(code int, text string) *generatedHTTPResponse {
 	return &generatedHTTPResponse{
 		status: code, contentType: "text/plain; charset=utf-8", body: []byte(text + "\n"), maxAge: time.Second,
+		header: http.Header{"X-Content-Type-Options": {"nosniff"}}, // as in http.Error, so that browsers get a page
 	}
 }
 

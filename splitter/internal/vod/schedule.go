@@ -49,13 +49,16 @@ func (s *playoutSource) position(now time.Time) (item int, offset time.Duration)
 	return item, offset
 }
 
-// Description implements sources.Source.
+// Features implements live.Source.
+func (*playoutSource) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
+// Description implements live.Source.
 func (s *playoutSource) Description() *sdp.Session { return s.items[0].Session }
 
-// Close implements sources.Source.
+// Close implements live.Source.
 func (*playoutSource) Close() {}
 
-// Run implements sources.Source. It starts at the last keyframe before the current position.
+// Run implements live.Source. It starts at the last keyframe before the current position.
 func (s *playoutSource) Run(ctx context.Context, to live.Sink) error {
 	now := time.Now()
 	item, offset := s.position(now)

@@ -47,7 +47,7 @@ func (c fakeCache) newLibrary(t *testing.T, option string) *Library {
 	t.Helper()
 	var o Options
 	for _, name := range slices.Sorted(maps.Keys(c)) {
-		o.Titles = append(o.Titles, "/"+name+"=http://origin/"+name+".mp4"+option)
+		o.Mounts = append(o.Mounts, "/"+name+"=http://origin/"+name+".mp4"+option)
 	}
 	x, err := New(o, &proxytest.Upstream{}, proxytest.Logger(t))
 	proxytest.Must(t, err)
@@ -155,7 +155,7 @@ func TestCheckSchedulable(t *testing.T) {
 	first, err := x.OpenPresentation(t.Context(), "/a")
 	proxytest.Must(t, err)
 	other := *first
-	other.Reel = &playout.RTPAsset{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
+	other.RTPAsset = &playout.RTPAsset{Session: &sdp.Session{Media: slices.Clone(first.Session.Media)}}
 	other.Session.Media[0].Encoding = "H265"
 	moment, err := x.OpenPresentation(t.Context(), "/moment")
 	proxytest.Must(t, err)

@@ -14,13 +14,13 @@ import (
 
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/subtitle"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A sidecar is a subtitle file beside an asset's source file, named as for Kodi, Plex and Jellyfin: movie.en.forced.srt
 // belongs to movie.mp4. Sidecars are found in a folder by listing it, and at an origin by the option #subtitles.
 type sidecar struct {
-	asset.TrackInfo
+	index.TrackInfo
 	url      string
 	revision string               // a hash of the content
 	size     int64                // in memory, once it is parsed
@@ -108,7 +108,7 @@ func (x *sidecar) read(ctx context.Context, f *cachedFile, room int64) ([]byte, 
 		return nil, &unplayableError{"its format is not supported; convert it to SRT or WebVTT"}
 	}
 	data, err := f.Range(ctx, 0, subtitle.MaxFileSize+1)
-	if cause := asset.FormatError(""); errors.As(err, &cause) {
+	if cause := index.FormatError(""); errors.As(err, &cause) {
 		return nil, &unplayableError{cause}
 	}
 	if int64(len(data)) > room {
@@ -117,7 +117,7 @@ func (x *sidecar) read(ctx context.Context, f *cachedFile, room int64) ([]byte, 
 	return data, err
 }
 
-func sidecarRevision(data []byte) string { return hashOf(data) + asset.TextRevision }
+func sidecarRevision(data []byte) string { return hashOf(data) + index.TextRevision }
 
 // setContent prepares to parse the file. That is left to its first viewer, because the video waits for the list.
 func (x *sidecar) setContent(data []byte) {

@@ -16,14 +16,15 @@ import (
 	"weir/proxy"
 	hls "weir/proxy/format/playlist"
 	"weir/proxy/policy/search"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/hlsfile"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // Errors for missing content.
 var (
 	errNoAsset   = errors.New("asset not found")
 	errNoSegment = errors.New("segment not found")
-	errEmpty     = asset.FormatError("the file is empty")
+	errEmpty     = index.FormatError("the file is empty")
 	errChanged   = errors.New("the source file has changed")
 )
 
@@ -38,7 +39,7 @@ type fileVersion struct {
 type fileVersions map[string]fileVersion
 
 // A cachedFile reads one version of a file through the cache, or from a local folder. It implements
-// asset.PlaylistFile, and is not safe for concurrent use.
+// index.PlaylistFile, and is not safe for concurrent use.
 type cachedFile struct {
 	library        *Library
 	path           string
@@ -50,20 +51,21 @@ type cachedFile struct {
 	segment        *segmentBody       // set while a segment is being muxed for HTTP
 	hlsSegments    *segmentName       // names the cached segments that may stand in for ranges; see store_once.go
 	bypassesCache  bool               // ranges are not stored, because the segment will be
+	fetchOptions   proxy.FetchOptions // of the request for that segment, which those ranges share
 	fileVersion
 }
 
 var (
-	_ asset.PlaylistFile = (*cachedFile)(nil)
-	_ asset.MuxedFile    = (*cachedFile)(nil)
+	_ index.PlaylistFile = (*cachedFile)(nil)
+	_ index.MuxedFile    = (*cachedFile)(nil)
 )
 
-// Size implements asset.File.
+// Size implements index.File.
 func (f *cachedFile) Size() int64 { return f.size }
 
-// Beside implements asset.PlaylistFile. A playlist may reference only files on its own server, or it could direct the
+// Beside implements index.PlaylistFile. A playlist may reference only files on its own server, or it could direct the
 // edge to other servers that trust it.
-func (f *cachedFile) Beside(uri string) (asset.File, error) {
+func (f *cachedFile) Beside(uri string) (index.File, error) {
 	at, err := resolveSameOrigin(f.url, uri)
 	if err != nil {
 		return nil, err
@@ -86,16 +88,16 @@ func resolveSameOrigin(at, uri string) (string, error) {
 	}
 	to, err := base.Parse(uri)
 	if err != nil {
-		return "", asset.FormatError("the playlist has an invalid URI")
+		return "", index.FormatError("the playlist has an invalid URI")
 	}
 	if !strings.EqualFold(to.Host, base.Host) || !strings.EqualFold(to.Scheme, base.Scheme) {
-		return "", asset.FormatError(fmt.Sprintf("the playlist references files on another server, %.100s", to.Host))
+		return "", index.FormatError(fmt.Sprintf("the playlist references files on another server, %.100s", to.Host))
 	}
 	to.User, to.Fragment = base.User, ""
 	return to.String(), nil
 }
 
-// Range implements asset.File.
+// Range implements index.File.
 func (f *cachedFile) Range(ctx context.Context, from, to int64) ([]byte, error) {
 	whole := f.isWhole(from, to)
 	if f.validator != "" && !whole {
@@ -160,15 +162,15 @@ func (f *cachedFile) readRange(res *http.Response, from, to int64) ([]byte, erro
 func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 	var b bytes.Buffer
 	if n := res.ContentLength; n > 0 {
-		b.Grow(int(min(n, asset.WholeFile)) + bytes.MinRead)
+		b.Grow(int(min(n, index.WholeFile)) + bytes.MinRead)
 	}
-	n, err := b.ReadFrom(memoryAccountingReader{io.LimitReader(res.Body, asset.WholeFile+1), f.memory})
+	n, err := b.ReadFrom(memoryAccountingReader{io.LimitReader(res.Body, index.WholeFile+1), f.memory})
 	if err != nil {
 		return nil, &proxy.Refusal{
-			Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", asset.DisplayName(f.uri), err),
+			Reason: proxy.OriginBad, Err: fmt.Errorf("read %s: %w", hlsfile.DisplayName(f.uri), err),
 		}
 	}
-	if n > asset.WholeFile {
+	if n > index.WholeFile {
 		return nil, f.tooLargeError()
 	}
 	if err = f.checkVersion(res, max(n, res.ContentLength)); err == nil {
@@ -179,11 +181,11 @@ func (f *cachedFile) readAll(res *http.Response) ([]byte, error) {
 
 // isWhole reports whether a range stands for all of a file that a playlist references.
 func (f *cachedFile) isWhole(from, to int64) bool {
-	return f.uri != "" && from == 0 && to == asset.WholeFile
+	return f.uri != "" && from == 0 && to == index.WholeFile
 }
 
 func (f *cachedFile) tooLargeError() error {
-	return asset.FormatError(fmt.Sprintf("%s is larger than %d MiB", asset.DisplayName(f.uri), asset.WholeFile>>20))
+	return index.FormatError(fmt.Sprintf("%s is larger than %d MiB", hlsfile.DisplayName(f.uri), index.WholeFile>>20))
 }
 
 // notePlaylist records the file's version among those of its asset, if its content is a playlist.
@@ -212,10 +214,10 @@ func (f *cachedFile) checkResponse(res *http.Response, from int64) (skip int64, 
 		}
 	case http.StatusOK:
 		if n, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); n == 0 || err != nil {
-			return 0, asset.FormatError("the origin sends no Content-Length")
+			return 0, index.FormatError("the origin sends no Content-Length")
 		}
 		if skip = from; skip > maxSkip {
-			return 0, asset.FormatError("the origin does not support range requests, which a file of this size " +
+			return 0, index.FormatError("the origin does not support range requests, which a file of this size " +
 				"needs; use a server such as nginx")
 		}
 	case http.StatusRequestedRangeNotSatisfiable:
@@ -235,7 +237,7 @@ func (f *cachedFile) errorOf(res *http.Response) error {
 	retryAfter := cmp.Or(answer.RetryAfter, 5*time.Second)
 	switch {
 	case answer.Verdict == search.Lacks && f.uri != "":
-		return asset.FormatError(asset.DisplayName(f.uri) + " was not found at the origin")
+		return index.FormatError(hlsfile.DisplayName(f.uri) + " was not found at the origin")
 	case answer.Verdict == search.Lacks:
 		return errNoAsset
 	case answer.Verdict == search.Full:

@@ -9,7 +9,7 @@ import (
 	"path"
 
 	"weir/proxy"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // The HLS segment of an MP4 file has the same samples as a range of that file, so the cache need not store both. If the
@@ -20,8 +20,8 @@ import (
 // cache's slices, which saves origin requests.
 const minStoreOnceSize = 1 << 20
 
-// hlsSegmentsOf returns the name of an asset's HLS segments, without a number. It returns nil if the asset is not stored
-// once.
+// hlsSegmentsOf returns the name of an asset's HLS segments, without a number. It returns nil if the asset is not
+// stored once.
 func (l *Library) hlsSegmentsOf(o *parsedAsset) *segmentName {
 	e, name := l.find(o.path)
 	file, ok := parseVariantName(name, ".m4s")
@@ -29,19 +29,20 @@ func (l *Library) hlsSegmentsOf(o *parsedAsset) *segmentName {
 		o.versions[o.path].size < minStoreOnceSize*int64(len(o.asset.Segments)) {
 		return nil
 	}
-	return &segmentName{variant: file, version: o.asset.Version, track: asset.AllTracks}
+	return &segmentName{variant: file, version: o.asset.Version, track: index.AllTracks}
 }
 
 // prepareSegment sets where the file gets the samples for the segment called name, which req requests.
-func (f *cachedFile) prepareSegment(req *http.Request, name segmentName) {
+func (f *cachedFile) prepareSegment(req *http.Request, opts proxy.FetchOptions, name segmentName) {
 	isPlainURL := req.URL.RawQuery == "" && path.Ext(req.URL.Path) != ".ts"
-	isStored := isPlainURL && name.track == asset.AllTracks && name.loop == 0
+	isStored := isPlainURL && name.track == index.AllTracks && name.loop == 0
 	if f.hlsSegments == nil || !isStored {
 		return
 	}
 	f.hlsSegments = nil // it is that segment
 	// Other requests are not cache fills. Each of them would reach the origin.
 	f.bypassesCache = req.Method == http.MethodGet && req.Header["Cache-Control"] == nil
+	f.fetchOptions = opts
 }
 
 // rangePastCache returns a range from the cache if it is fresh there, and otherwise from the origin without storing it.
@@ -54,7 +55,7 @@ func (f *cachedFile) rangePastCache(req *http.Request, from, to int64) []byte {
 		req = req.Clone(req.Context())
 		req.Header.Set("User-Agent", "Weir")
 		entry, _ := f.library.find(f.path)
-		if res, err = f.library.proxyFile(req, entry.mount, f.url); err != nil {
+		if res, err = f.library.proxyFile(req, f.fetchOptions, entry.mount, f.url); err != nil {
 			return nil
 		}
 	}
@@ -63,7 +64,7 @@ func (f *cachedFile) rangePastCache(req *http.Request, from, to int64) []byte {
 	return data
 }
 
-// MuxedSegment implements asset.MuxedFile.
+// MuxedSegment implements index.MuxedFile.
 func (f *cachedFile) MuxedSegment(ctx context.Context, n int) []byte {
 	if f.hlsSegments == nil {
 		return nil
@@ -76,7 +77,7 @@ func (f *cachedFile) MuxedSegment(ctx context.Context, n int) []byte {
 	}
 	defer res.Body.Close() //nolint:errcheck // the body is only read
 	var size int64
-	if _, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); err != nil || size < 0 || size > asset.WholeFile {
+	if _, err := fmt.Sscan(res.Header.Get("Content-Length"), &size); err != nil || size < 0 || size > index.WholeFile {
 		return nil
 	}
 	data := f.segment.allocRange(size)

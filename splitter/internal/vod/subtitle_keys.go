@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"weir/splitter/internal/media"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // currentKey returns the key of the track that a segment was named for. That of subtitles changes when a sidecar is
@@ -17,8 +17,8 @@ func currentKey(all []rendition, name segmentName) string {
 	}
 	for i, formerKey := range formerKeys(all) {
 		r := all[i]
-		hasSameSource := r.Revision == name.revision || r.Revision == name.revision+asset.TextRevision
-		hasHash := len(r.Revision) > len(asset.TextRevision)
+		hasSameSource := r.Revision == name.revision || r.Revision == name.revision+index.TextRevision
+		hasHash := len(r.Revision) > len(index.TextRevision)
 		if hasSameSource && (hasHash || formerKey == name.key) {
 			return r.key
 		}

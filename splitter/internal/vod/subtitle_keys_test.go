@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"weir/splitter/internal/media"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 func TestSegmentKeepsItsSidecar(t *testing.T) {
@@ -17,12 +17,12 @@ func TestSegmentKeepsItsSidecar(t *testing.T) {
 	d.write("movie-en.srt", srt("Added"))
 	v.expectCues("text-en", " | 5.0-6.0 Added | ")
 	v.expect(name, "First")
-	v.expect(strings.Replace(name, asset.TextRevision+"_1.vtt", "_1.vtt", 1), "First") // of an earlier release
+	v.expect(strings.Replace(name, index.TextRevision+"_1.vtt", "_1.vtt", 1), "First") // of an earlier release
 }
 
 func TestFormerKeysIgnoreTitles(t *testing.T) {
 	track := func(key, title string) rendition {
-		r := rendition{Alternate: &asset.Alternate{Revision: asset.TextRevision}, key: key}
+		r := rendition{Alternate: &index.Alternate{Revision: index.TextRevision}, key: key}
 		r.Kind = media.Text
 		r.SetTitle(title, false)
 		return r

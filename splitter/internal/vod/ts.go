@@ -11,7 +11,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/internal/format/hls/hlsts"
 	"weir/splitter/internal/format/manifest"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // joinWord is in the names of MPEG-TS files that join a variant's video with an audio rendition. The name of the audio
@@ -77,13 +77,15 @@ func (l *Library) tsPlaylist(ctx context.Context, e *catalogEntry, name string) 
 }
 
 // tsSegment returns an MPEG-TS segment, which may be cached for as long as those that it is made of.
-func (l *Library) tsSegment(req *http.Request, e *catalogEntry, s hlsts.Segment) (_ *generatedHTTPResponse, err error) {
+func (l *Library) tsSegment(
+	req *http.Request, opts proxy.FetchOptions, e *catalogEntry, s hlsts.Segment,
+) (_ *generatedHTTPResponse, err error) {
 	ts := &generatedHTTPResponse{
 		status: http.StatusOK, contentType: hlsts.SegmentType, maxAge: segmentTTL,
 		etag: strings.TrimPrefix(s.Media, namePrefix),
 	}
 	read := func(name string) ([]byte, error) {
-		res, err := l.mediaResponse(req, e, name)
+		res, err := l.mediaResponse(req, opts, e, name)
 		if err != nil {
 			return nil, err
 		}
@@ -147,7 +149,7 @@ func (l *Library) joinedAudio(
 }
 
 // spanOf returns the time from a segment to the next.
-func spanOf(a *asset.Asset, n int) hlsts.Span {
+func spanOf(a *index.Asset, n int) hlsts.Span {
 	if n+1 == len(a.Segments) {
 		return hlsts.Span{From: a.Segments[n].Begins, To: a.Segments[n].End()}
 	}

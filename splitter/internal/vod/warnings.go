@@ -9,7 +9,7 @@ import (
 	"weir/proxy"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/output/segmentaudio"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A warningSet is an LRU set that is safe for concurrent use.
@@ -39,7 +39,7 @@ func (l *Library) AddStatus(s *live.Status) { s.VODWarnings = l.warnings.Keys() 
 
 // Tracks describes every track and sidecar of the asset at a path, including those that are left out. It returns nil if
 // there is no such asset. Errors are *proxy.Refusal.
-func (l *Library) Tracks(ctx context.Context, at string) (all []asset.TrackInfo, err error) {
+func (l *Library) Tracks(ctx context.Context, at string) (all []index.TrackInfo, err error) {
 	e, _ := l.find(at + "/")
 	if e == nil || e.isRecording() {
 		return nil, nil

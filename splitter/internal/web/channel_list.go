@@ -12,7 +12,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/config/m3u"
 	"weir/proxy/config/source"
-	"weir/proxy/optional"
 	"weir/proxy/traffic/roster"
 )
 
@@ -156,24 +155,20 @@ func (l *listWriter) fill(paths, skipped []string) (rest []string) {
 	return nil
 }
 
-func isLiveOnly(v *proxy.Viewer) bool {
-	g, ok := v.Grant.(optional.LiveRestrictor)
-	return ok && g.IsLiveOnly()
-}
+func isLiveOnly(v *proxy.Viewer) bool { return v.Grant != nil && v.Grant.IsLiveOnly() }
 
 // urlToken returns the token that authenticates v in other URLs, or "". Players pass neither a password nor a cookie
 // from a list on to its entries.
 func urlToken(v *proxy.Viewer) string {
-	if g, ok := v.Grant.(optional.TokenHolder); ok {
-		return g.URLToken()
+	if v.Grant != nil {
+		return v.Grant.URLToken()
 	}
 	return ""
 }
 
 // linkToken returns the token that the URL of v has, if links have it in their path, or else "".
 func linkToken(v *proxy.Viewer) string {
-	grant, ok := v.Grant.(optional.RequestGrant)
-	if v.Taken == nil || !v.Taken.InPath || (ok && grant.IsPerRequest()) {
+	if v.Taken == nil || !v.Taken.InPath || v.HasRequestGrant() {
 		return ""
 	}
 	if roster.WithoutMark(v.CredentialQuery()) != "" {

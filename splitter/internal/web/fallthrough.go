@@ -53,7 +53,7 @@ func (s *Router) tryFile(
 	w http.ResponseWriter, r *http.Request, route proxy.Route,
 ) (o *nextHandlerWriter, served bool) {
 	key, isPlaylist := fileKey(r), route.Suffix == PlaylistSuffix
-	isLocal := s.cfg.LocalFiles != nil && s.cfg.LocalFiles.IsLocal(r.URL.Path) // a new file shows at once
+	isLocal := s.cfg.Feeds.IsLocal(r.URL.Path) // a new file shows at once
 	isAbsent := !isPlaylist && !isLocal && s.files.isAbsent(key)
 	if isAbsent || r.Method == http.MethodOptions && !s.files.present.Contains(key) {
 		return nil, false

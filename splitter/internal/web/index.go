@@ -55,10 +55,7 @@ func (s *Router) streamCard(at string) page.Card {
 }
 
 // MayList reports whether a list of streams may show v the stream at path.
-func (s *Router) MayList(v *proxy.Viewer, path string) bool {
-	gate, restricts := s.cfg.Gate.(proxy.PathAuthorizer)
-	return !restricts || gate.May(v, path)
-}
+func (s *Router) MayList(v *proxy.Viewer, path string) bool { return s.cfg.Gate.May(v, path) }
 
 // isListed is MayList, but leaves out the members of a ladder that v is shown.
 func (s *Router) isListed(v *proxy.Viewer, path string) bool {

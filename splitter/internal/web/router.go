@@ -24,7 +24,8 @@ import (
 type Config struct {
 	Feeds    *live.Registry
 	Gate     proxy.Admitter
-	Next     proxy.Handler // gets every request that no route serves
+	Next     proxy.Handler     // gets every request that no route serves
+	NextFast proxy.FastHandler // the fast path of Next; may be nil
 	Log      *zap.Logger
 	IsVOD    func(path string) bool // reports whether a path is a page, playlist or segment of a VOD asset
 	Index    bool                   // list the streams at "/" and in /playlist.m3u, and the local folders
@@ -32,7 +33,6 @@ type Config struct {
 	Channels []string               // paths of the linear channels
 	Assets   []string               // paths of the VOD assets that have a mount of their own
 
-	LocalFiles search.LocalFiles  // the file:// origins; may be nil
 	Publishing Publishing         // may be nil
 	Timeshift  *timeshift.Archive // may be nil
 	Posters    Posters
@@ -106,7 +106,7 @@ func (s *Router) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			return
 		case search.FileOrStream:
 			if !s.entry(route).AwaitsStart || s.cfg.Feeds.Alias(route.Stream) == "" { // no encoder is expected
-				r = r.WithContext(live.WithTentative(r.Context()))
+				v.IsTentative = true
 			}
 		}
 		var served bool
@@ -151,14 +151,13 @@ func (s *Router) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 		}
 		return own.Hit(p, route)
 	}
-	next, ok := s.cfg.Next.(proxy.FastHandler)
-	if !ok || p.Viewer.StreamOnly || p.Viewer.Publish || !s.mayBeFile(route) {
+	if s.cfg.NextFast == nil || p.Viewer.StreamOnly || p.Viewer.Publish || !s.mayBeFile(route) {
 		return nil
 	}
 	// ServeHTTP looks for a stream while a file is slow. A blocking reload is for a playlist that the origin has.
 	isReload := route.Kind == proxy.RouteSegmented && strings.Contains(p.Query, "_HLS_msn=")
-	p.CanDefer = p.CanDefer && (route.Kind == proxy.RouteFile || isReload)
-	h := p.OfferTo(next)
+	p.MayBeStream = route.Kind != proxy.RouteFile && !isReload
+	h := s.cfg.NextFast.Hit(p)
 	if h == nil || proxy.EncodedHeader(h.Header).Status() < http.StatusBadRequest {
 		return h
 	}
@@ -200,8 +199,8 @@ var errStreamOnly = errors.New("the credentials cover a stream of this name, but
 
 // fileRefusal returns the refusal of a file for a StreamOnly viewer. Admission control may have prepared a challenge.
 func fileRefusal(v *proxy.Viewer) error {
-	if check, ok := v.StreamCheck.(interface{ FileRefusal() error }); ok {
-		return check.FileRefusal()
+	if v.StreamCheck != nil && v.StreamCheck.FileRefusal() != nil {
+		return v.StreamCheck.FileRefusal()
 	}
 	return &proxy.Refusal{Reason: proxy.Forbidden, Err: errStreamOnly}
 }

@@ -6,7 +6,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 	"weir/splitter/internal/page"
 )
 
@@ -63,7 +62,7 @@ func (s *Router) pagedWall(
 }
 
 func wallPageSize(v *proxy.Viewer) int {
-	if g, ok := v.Grant.(optional.ViewerLimiter); ok && g.ViewerLimit() > 0 {
+	if g := v.Grant; g != nil && g.ViewerLimit() > 0 {
 		return min(g.ViewerLimit(), tilesPerPage)
 	}
 	return tilesPerPage

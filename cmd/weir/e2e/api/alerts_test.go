@@ -52,7 +52,7 @@ func TestPushesToOneDeadServerShareAnAlert(t *testing.T) {
 
 func TestLostEncoderIsOneProblem(t *testing.T) {
 	t.Parallel()
-	c := newClient(t, "-publish", "/live/", "-splitter.timeout", "1s", "-splitter.wait", "1h")
+	c := newClient(t, "-publish", "/live/", "-splitter.timeout", "1s", "-splitter.reconnect-timeout", "1h")
 	url := "rtsp://" + c.node.Front.RTSPAddr().String() + "/live/a"
 	encoder := edgetest.Publish(t, url, 'a')
 	edgetest.WaitForMark(t, 'a', edgetest.Watch(t, url, "tcp"))

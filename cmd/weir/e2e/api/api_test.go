@@ -50,7 +50,7 @@ type client struct {
 
 func newClient(t *testing.T, flags ...string) *client {
 	n := harness.StartNode(t,
-		append([]string{"-http", "127.0.0.1:0", "-splitter.source-file", filepath.Join(t.TempDir(), "s")}, flags...)...)
+		append([]string{"-http", "127.0.0.1:0", "-source-file", filepath.Join(t.TempDir(), "s")}, flags...)...)
 	c := &client{t: t, node: n, base: "http://" + n.Admin.Addr().String(), succeeded: map[string]bool{}}
 	t.Cleanup(http.DefaultClient.CloseIdleConnections)
 	res := c.send("GET", "/api/v1/openapi.json", "")
@@ -209,9 +209,9 @@ func TestAddCameraAndCorrectItsPassword(t *testing.T) {
 	}
 	c.waitForState("cam/front door", "failed: auth failed")
 	for path, want := range map[string]string{
-		"/sources/cam/front%20door": `"state": "down"`,
-		"/api/v1/alerts":            `{"items":[{"path":"/cam/front door","message":"authentication failed`,
-		"/metrics":                  `state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
+		"/origins/list":  `"state":"down"`,
+		"/api/v1/alerts": `{"items":[{"path":"/cam/front door","message":"authentication failed`,
+		"/metrics":       `state{reason="auth_failed",state="failed",stream="/cam/front door"} 1`,
 	} {
 		if got := proxytest.ReadAll(t, c.send("GET", path, "").Body); !strings.Contains(got, want) {
 			t.Errorf("%s lacks %s", path, want)
@@ -269,7 +269,7 @@ func (c *client) at(base string) *client { return &client{t: c.t, base: base} }
 func TestSourceSwitchesToBackupAndBack(t *testing.T) {
 	t.Parallel()
 	first, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
-	c := newClient(t, "-splitter.failback", "200ms", "-origin.check", "50ms")
+	c := newClient(t, "-splitter.failback", "200ms", "-origin.health-interval", "50ms")
 	body := c.send("GET", "/api/v1/events", "").Body
 	defer time.AfterFunc(3*proxytest.Timeout, func() { body.Close() }).Stop() // fails a wait for an event
 	events := bufio.NewScanner(body)
@@ -296,7 +296,7 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 	o := edgetest.Origin(t, origintest.Options{HTTP: proxytest.Host() + ":0"})
 	c := newClient(t, "-origin", o.URL(), "-origin", o.HTTPURL(), "-cluster.listen", "127.0.0.1:0",
 		"-publish", "/pushed",
-		"-admin.token", "t0ken", "-splitter.source", "/fixed=rtsp://me:s3cret@"+proxytest.ClosedAddr(t)+"/s3cret")
+		"-admin.token", "t0ken", "-source", "/fixed=rtsp://me:s3cret@"+proxytest.ClosedAddr(t)+"/s3cret")
 	for range 3 {
 		proxytest.Dial(t, "rtsp://"+c.node.Front.RTSPAddr().String()+"/live/clock").Watch()
 	}
@@ -386,10 +386,16 @@ func TestEveryOperationMatchesTheDocument(t *testing.T) {
 		{404, "disconnectViewer", rest.Items[0].ID, "", "no such viewer"},
 		{204, "ban", "192.0.2.0/24?for=1h", "", ""},
 		{400, "ban", "nonsense", "", "not an IP address"},
-		{400, "ban", "../drain", "", "invalid path"},
+		{400, "ban", "../drain", "", "is not an IP address"},
 		{200, "listBans", "", "", `"manual":true`},
 		{200, "listSRTConnections", "?path=/live/clock", "", `"total":0`},
+		{200, "listBans", "?address=192.0.2.7", "", `"total":1`},
+		{200, "listBans", "?address=192.0.3.7", "", `"total":0`},
 		{204, "unban", "192.0.2.0/24", "", ""},
+		{200, "listBlocks", "", "", `"items"`},
+		{400, "listBlocks", "?address=x", "", "address"},
+		{204, "unblock", "192.0.2.0/24", "", ""},
+		{400, "unblock", "x", "", ""},
 		{204, "patchOrigin", origin, `{"draining":true}`, ""},
 		{404, "patchOrigin", "none", `{"draining":true}`, "no origin"},
 		{200, "listOrigins", "", "", `"draining":true`},
@@ -486,9 +492,9 @@ func TestErrorsAreProblemDetails(t *testing.T) {
 	f(405, problem, "POST", "/api/v1/streams")
 	f(409, problem, "GET", "/api/v1/cache")
 	f(200, "application/json", "GET", "/api/v1/streams")
-	f(404, "text/plain", "GET", "/sources/none")
-	f(404, problem, "GET", "/sources/none", "Accept", "application/json")
-	f(400, "application/json", "PUT", "/log/level")
+	f(404, "text/plain", "GET", "/admission/none")
+	f(404, problem, "GET", "/admission/none", "Accept", "application/json")
+	f(400, problem, "PATCH", "/api/v1/node")
 	c.node.Admin.Drain()
 	f(503, "text/plain", "GET", "/readyz", "Accept", "application/json")
 }

@@ -24,7 +24,7 @@ func (c *client) members(path string) (all string) {
 
 func TestLaddersAreStoredAndApplied(t *testing.T) {
 	t.Parallel()
-	flags := []string{"-publish", "/live/", "-splitter.source-file", filepath.Join(t.TempDir(), "sources")}
+	flags := []string{"-publish", "/live/", "-source-file", filepath.Join(t.TempDir(), "sources")}
 	c := newClient(t, flags...)
 	c.do(201, "putLadder", "live/a", `{"members":["/live/1","/live/2"]}`)
 	c.do(200, "putLadder", "live/a", `{"members":["live/x,y","/live/2"]}`)
@@ -78,7 +78,7 @@ func TestInvalidLaddersAreRejected(t *testing.T) {
 func TestLadderIsOneStream(t *testing.T) {
 	t.Parallel()
 	camera := "rtsp://" + proxytest.ClosedAddr(t)
-	c := newClient(t, "-abr", "/door=/cam-hi,/cam-lo", "-origin.check", "50ms",
+	c := newClient(t, "-abr", "/door=/cam-hi,/cam-lo", "-origin.health-interval", "50ms",
 		"-source", "/cam-hi="+camera+"/1#name=Entrance", "-source", "/cam-lo="+camera+"/2")
 	get := func(path string) string {
 		req, err := http.NewRequest(http.MethodGet, "http://"+c.node.Front.HTTPAddr().String()+path, nil)

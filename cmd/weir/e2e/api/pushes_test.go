@@ -48,7 +48,7 @@ func TestFailingPushIsVisibleAndCanBeCorrected(t *testing.T) {
 	t.Parallel()
 	platform, url := newPlatform(t)
 	file := filepath.Join(t.TempDir(), "sources")
-	flags := []string{"-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-splitter.source-file", file}
+	flags := []string{"-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-source-file", file}
 	c := newClient(t, flags...)
 	c.do(201, "putPush", "tube", `{"path":"/live/clock","url":"rtmp://`+proxytest.ClosedAddr(t)+`/s3cret/s3cret"}`)
 	if p := c.waitForPush("tube", stream.PushFailed); !strings.Contains(p.LastError, "refused") || p.Failures == 0 {

@@ -98,7 +98,7 @@ func TestRulesApplyToEveryResponse(t *testing.T) {
 		}
 		check(200, "GET", "/vod/cam/index.m3u8")
 		check(200, "GET", "/vod/cam/live.mp4")
-		if asked := origin.Requests("/vod/1.ts"); len(asked) != 1 || asked[0].URL.RawQuery != "device=0" {
+		if asked := origin.Fetches("/vod/1.ts"); len(asked) != 1 || asked[0].URL.RawQuery != "device=0" {
 			t.Errorf("the origin got %v", asked)
 		}
 	}
@@ -149,7 +149,7 @@ func TestRulesInACluster(t *testing.T) {
 		for _, do := range viewers {
 			do("GET", path+"?session=c")
 		}
-		if asked := origin.Requests(path); len(asked) != 1 || asked[0].URL.RawQuery != "session=a" {
+		if asked := origin.Fetches(path); len(asked) != 1 || asked[0].URL.RawQuery != "session=a" {
 			t.Errorf("the origin got %v", asked)
 		}
 		return true

@@ -67,7 +67,7 @@ func (r audienceRow) startWeir(b *testing.B, name, binary string, flags ...strin
 	addr := proxytest.ClosedAddr(b)
 	flags = append(flags, "-rtsp=", "-splitter.udp=", "-admin=127.0.0.1:0", "-admission.shed-cpu=0", "-log.level=error")
 	if r.transport == overProxy {
-		flags = append(flags, "-http", addr, "-front.forwarded", audienceProxies+"#x-forwarded-for")
+		flags = append(flags, "-http", addr, "-trusted-proxies", audienceProxies+"#x-forwarded-for")
 	} else {
 		flags = append(flags, "-http=", "-https", addr)
 	}

@@ -42,6 +42,7 @@ type audienceRow struct {
 	isSigned  bool   // with signed URLs and an access log
 	isInPath  bool   // with the token in the path
 	isRelayed bool   // by pass-through, beside HAProxy
+	manifest  string // the only file that viewers fetch, once per segment
 	splitter  string // the splitter's playlist to play, instead of the origin's
 }
 
@@ -51,6 +52,8 @@ func audienceRows() []audienceRow {
 	lowLatency, dvr := tv, tv
 	lowLatency.parts = 6
 	dvr.window = 3600
+	dvrChannels := dvr
+	dvrChannels.channels = 20
 	channels := modelStream{kbits: map[string]int{"video": 500}, segment: 4 * time.Second, window: 6, channels: 200}
 	vod := modelStream{kbits: channels.kbits, segment: 2 * time.Second, window: 15, channels: 100, isVOD: true}
 	hd := modelStream{kbits: map[string]int{"video": 5000, "audio": 128}, segment: 6 * time.Second, window: 6}
@@ -71,6 +74,9 @@ func audienceRows() []audienceRow {
 		{name: "dvr-h2", viewers: 80, stream: dvr},
 		{name: "dvr-signed-h2", viewers: 20, stream: dvr, isSigned: true},
 		{name: "dvr-path-h2", viewers: 80, stream: dvr, isSigned: true, isInPath: true},
+		{name: "dvr-pass", transport: overProxy, viewers: 20, stream: dvr, isRelayed: true},
+		{name: "refresh-hls", transport: overProxy, viewers: 20, stream: dvrChannels, manifest: "/video/index.m3u8"},
+		{name: "refresh-mpd", transport: overProxy, viewers: 20, stream: dvrChannels, manifest: "/main.mpd"},
 		{name: "channels-proxy", transport: overProxy, viewers: 300, stream: channels},
 		{name: "vod-proxy", transport: overProxy, viewers: 400, stream: vod},
 		{name: "film-h2", viewers: 60, stream: film},
@@ -84,7 +90,8 @@ func audienceRows() []audienceRow {
 
 // BenchmarkAudience measures what paced HLS viewers with Chromium's headers cost an edge. Weir, nginx, and another
 // build if -old is given, run at the same time, each with its own viewers. Pass-through runs beside HAProxy, and
-// the splitter alone. The origin and the players are models. The benchmark reports the medians of the rounds:
+// the splitter alone. In the refresh rows, each viewer has a channel of its own, and fetches only its manifest. The
+// origin and the players are models. The benchmark reports the medians of the rounds:
 //
 //   - µs/viewer-s is the server's CPU time per second of media that a viewer receives. weir/nginx and weir/old are
 //     its ratios.

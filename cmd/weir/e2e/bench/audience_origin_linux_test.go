@@ -7,8 +7,10 @@ import (
 	"compress/gzip"
 	"crypto/rand"
 	"fmt"
+	"maps"
 	"net/http"
 	"path"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -41,7 +43,8 @@ func (s modelStream) timeOf(channel, n int) time.Time {
 	return time.Unix(1.7e9, 0).Add(s.step()*time.Duration(n) + phase)
 }
 
-// A modelOrigin serves each modelPlaylist, and for each track a folder with index.m3u8 and the files that it lists.
+// A modelOrigin serves each modelPlaylist, main.mpd beside it, and for each track a folder with index.m3u8 and the
+// files that it lists.
 type modelOrigin struct {
 	modelStream
 	noise []byte
@@ -67,6 +70,10 @@ func (o *modelOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case "index.m3u8":
 		steps = o.awaitReload(h, r, channel)
 		body = gzipIfLong(h, r, o.mediaPlaylist(channel, steps))
+	case "main.mpd":
+		h.Set("Content-Type", "application/dash+xml")
+		steps = o.awaitReload(h, r, channel)
+		body = gzipIfLong(h, r, o.mpd(channel, steps))
 	default:
 		h.Set("Content-Type", "video/mp4")
 		body = o.noise[:o.kbits[path.Base(path.Dir(r.URL.Path))]*int(o.step().Milliseconds())/8]
@@ -138,6 +145,25 @@ func (o *modelOrigin) mediaPlaylist(channel, steps int) []byte {
 		b = append(b, "#EXT-X-ENDLIST\n"...)
 	}
 	return b
+}
+
+// mpd returns a live MPD with an S element for each segment of each track.
+func (o *modelOrigin) mpd(channel, end int) []byte {
+	b := fmt.Appendf(nil, `<?xml version="1.0" encoding="utf-8"?>
+<MPD xmlns="urn:mpeg:dash:schema:mpd:2011" type="dynamic" availabilityStartTime=%q minimumUpdatePeriod="PT%.0fS">
+<Period id="0" start="PT0S">
+`, o.timeOf(channel, 0).UTC().Format(time.RFC3339Nano), o.segment.Seconds())
+	ticks := int(o.segment.Milliseconds())
+	for _, track := range slices.Sorted(maps.Keys(o.kbits)) {
+		b = fmt.Appendf(b, `<AdaptationSet contentType=%q><Representation id=%[1]q bandwidth="%d000">
+<SegmentTemplate timescale="1000" initialization="%[1]s/init.mp4" media="%[1]s/seg-$Time$.m4s"><SegmentTimeline>
+`, track, o.kbits[track])
+		for n := end - o.window; n < end; n++ {
+			b = fmt.Appendf(b, "\t<S t=\"%d\" d=\"%d\"/>\n", n*ticks, ticks)
+		}
+		b = append(b, "</SegmentTimeline></SegmentTemplate></Representation></AdaptationSet>\n"...)
+	}
+	return append(b, "</Period>\n</MPD>\n"...)
 }
 
 func gzipIfLong(h http.Header, r *http.Request, text []byte) []byte {

@@ -51,6 +51,8 @@ type pacedViewer struct {
 	stream modelStream
 	header []headerField
 	tracks int
+
+	manifest string // see audienceRow
 }
 
 func (r audienceRow) newViewer(e *audienceEdge, id int) *pacedViewer {
@@ -65,7 +67,7 @@ func (r audienceRow) newViewer(e *audienceEdge, id int) *pacedViewer {
 		header = append(header, headerField{"Via", "1.1 lb"})
 	}
 	client := &browserClient{from: from, to: e.addr, transport: r.transport, idle: make(chan *http1Conn, 6)}
-	return &pacedViewer{client: client, edge: e, id: id, stream: r.stream, header: header}
+	return &pacedViewer{client: client, edge: e, id: id, stream: r.stream, header: header, manifest: r.manifest}
 }
 
 // play plays all tracks until ctx is done or a request fails.
@@ -75,6 +77,9 @@ func (v *pacedViewer) play(ctx context.Context) error {
 	defer cancel(nil)
 	if v.stream.isVOD {
 		return v.playTitles(ctx)
+	}
+	if v.manifest != "" {
+		return v.refresh(ctx, modelFolder(v.id)+v.manifest)
 	}
 	playlists, err := v.open(ctx, v.id%max(v.stream.channels, 1))
 	if err != nil {
@@ -87,6 +92,17 @@ func (v *pacedViewer) play(ctx context.Context) error {
 	}
 	tracks.Wait()
 	return context.Cause(ctx)
+}
+
+// refresh fetches a manifest once per segment.
+func (v *pacedViewer) refresh(ctx context.Context, target string) error {
+	for due := time.Now(); harness.SleepUntil(ctx, due); due = due.Add(v.stream.segment) {
+		if _, err := v.fetch(ctx, target, nil, io.Discard); err != nil {
+			return err
+		}
+		v.edge.played.Add(int64(v.stream.segment))
+	}
+	return ctx.Err()
 }
 
 // open returns the request targets of a channel's media playlists.

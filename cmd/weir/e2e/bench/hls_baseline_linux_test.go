@@ -47,7 +47,9 @@ func baselineHLSMain(stdin io.Reader, stdout io.Writer) error {
 	if s.poll, err = unix.EpollCreate1(unix.EPOLL_CLOEXEC); err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	s.muxer = splittertest.NewMuxer(splittertest.Options{Date: func(f *splittertest.Fragment) time.Time { return s.camera.began.Add(f.Begins) }})
+	s.muxer = splittertest.NewMuxer(splittertest.Options{
+		Date: func(f *splittertest.Fragment) time.Time { return s.camera.began.Add(f.Begins) },
+	})
 	s.muxer.Add(s.camera.backlog()...)
 	s.updatePlaylist()
 	if err := s.watch(s.listener); err != nil {
@@ -178,7 +180,9 @@ const frameDuration = sourcePeriod / sourceGOP
 
 // backlog returns the fragments that precede the first viewer: two GOPs and one more keyframe.
 func (c *fragmentSource) backlog() (fs []*splittertest.Fragment) {
-	c.init = &splittertest.InitSegment{Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080}
+	c.init = &splittertest.InitSegment{
+		Codecs: "avc1.42C028,mp4a.40.2", Bytes: make([]byte, 1000), Width: 1920, Height: 1080,
+	}
 	c.began = time.Now().Add(-2*sourcePeriod - frameDuration)
 	for range 2*sourceGOP + 1 {
 		fs = append(fs, c.next())

@@ -49,9 +49,29 @@ var liveRows = []liveRow{
 	{"srt", 1, 30, "srt", 3 * time.Second, 2500 * time.Millisecond},
 	{"publishers", 200, 0, "", 6 * time.Second, 0},
 	{"flv-pairs", 200, 200, "flv", 6 * time.Second, 3 * time.Second},
+	{slowRow1, 100, 100, "flv", 6 * time.Second, 4 * time.Second},
+	{slowRow5, 100, 100, "flv", 6 * time.Second, 4 * time.Second},
 	{"hls-pairs", 200, 200, "hls", 6 * time.Second, 7 * time.Second},
 	{pullsRow, 200, 1000, "rtmp", time.Second, 4 * time.Second},
 	{forwardsRow, 200, 200, "rtmp", 6 * time.Second, 3 * time.Second},
+}
+
+// The rows with few frames per second, and without audio.
+const (
+	slowRow1 = "slow-1"
+	slowRow5 = "slow-5"
+)
+
+var slowFPS = map[string]int{slowRow1: 1, slowRow5: 5, slowCamerasRow: 5}
+
+func (r liveRow) fps() int { return cmp.Or(slowFPS[r.name], liveFPS) }
+
+// audioKbits returns the bit rate of the row's audio, or 0.
+func (r liveRow) audioKbits() int {
+	if r.fps() != liveFPS {
+		return 0
+	}
+	return liveAudio
 }
 
 // liveBars limits the CPU of some rows, relative to nginx-rtmp.
@@ -74,14 +94,13 @@ func BenchmarkLive(b *testing.B) {
 		if slices.Contains([]string{"ts", "hls-ts", "rtsp", "srt"}, row.protocol) {
 			names = slices.DeleteFunc(names, func(name string) bool { return name == "nginx" })
 		}
-		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, clip) })
+		b.Run(row.name, func(b *testing.B) { row.compare(b, names, servers, row.clip(b)) })
 	}
 	if *mediaMTXBinary != "" {
 		servers["mediamtx"] = startMediaMTX
+		delete(servers, "nginx")
 		for _, row := range mediaMTXRows {
-			b.Run(row.name, func(b *testing.B) {
-				row.compare(b, []string{"mediamtx", "weir"}, servers, row.clip(b))
-			})
+			b.Run(row.name, func(b *testing.B) { row.compare(b, slices.Sorted(maps.Keys(servers)), servers, row.clip(b)) })
 		}
 	}
 	b.Run("first-frame", func(b *testing.B) { measureFirstFrame(b, clip) })
@@ -135,19 +154,23 @@ func (r liveRow) compare(b *testing.B, names []string, servers map[string]liveSt
 // liveClip returns the clip of most rows.
 func liveClip(b *testing.B) string { return liveRow{}.clip(b) }
 
-// clip returns the path of an FLV file with H.264 without B-frames, and AAC. It is encoded once and kept in build/.
+// clip returns an FLV file with H.264 without B-frames, and any AAC. It is encoded once and kept in build/.
 func (r liveRow) clip(b *testing.B) string {
 	kbits := r.kbits()
-	path := harness.RepoPath(fmt.Sprintf("build/bench-live-%d.flv", kbits))
+	path := harness.RepoPath(fmt.Sprintf("build/bench-live-%d-%d.flv", kbits, r.fps()))
 	if _, err := os.Stat(path); err == nil {
 		return path
 	}
 	proxytest.Must(b, os.MkdirAll(filepath.Dir(path), 0o755))
+	audio := fmt.Sprintf("-c:a aac -aac_coder fast -ac 2 -b:a %dk", r.audioKbits())
+	if r.audioKbits() == 0 {
+		audio = "-an"
+	}
 	harness.RunFFmpeg(b, filepath.Dir(path), strings.Fields(fmt.Sprintf(`-y
 		-f lavfi -i testsrc2=s=640x360:r=%d,noise=c0s=30,noise=c0s=6:c0f=t -f lavfi -i anoisesrc=r=48000 -t %v
 		-c:v libx264 -preset ultrafast -g %v -b:v %[4]dk -maxrate %[4]dk -bufsize %[4]dk -pix_fmt yuv420p
-		-c:a aac -aac_coder fast -ac 2 -b:a %dk -f flv %s.part`,
-		liveFPS, liveClipTime.Seconds(), liveFPS*liveGOP.Seconds(), kbits, liveAudio, filepath.Base(path)))...)
+		%s -f flv %s.part`,
+		r.fps(), liveClipTime.Seconds(), float64(r.fps())*liveGOP.Seconds(), kbits, audio, filepath.Base(path)))...)
 	proxytest.Must(b, os.Rename(path+".part", path))
 	return path
 }
@@ -177,7 +200,7 @@ func liveWeir(binary string, flags ...string) liveStarter {
 		}
 		switch row.name {
 		case pullsRow:
-		case idleCamerasRow, viewedCamerasRow:
+		case idleCamerasRow, viewedCamerasRow, slowCamerasRow:
 			for path, url := range row.cameras(origin) {
 				cmd.Args = append(cmd.Args, "-source", "/"+path+"="+url+"#always,transport=tcp")
 			}
@@ -272,7 +295,7 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 	defer os.RemoveAll(server.files)
 	ingest, watched := server, server
 	switch r.name {
-	case pullsRow, idleCamerasRow, viewedCamerasRow:
+	case pullsRow, idleCamerasRow, viewedCamerasRow, slowCamerasRow:
 		ingest = server.origin
 		defer ingest.stop()
 	case forwardsRow:
@@ -292,12 +315,12 @@ func (r liveRow) measure(b *testing.B, name string, server *liveTarget, clip str
 	<-time.After(r.settle)
 
 	cpu := cpuTime(b, server.pid)
-	delays, err := load.observe(strings.HasPrefix(r.protocol, "hls"))
+	delays, err := load.observe(r.fps(), strings.HasPrefix(r.protocol, "hls"))
 	cpu = cpuTime(b, server.pid) - cpu
 	if err != nil {
 		return nil, err
 	}
-	gigabytes := float64(cmp.Or(r.viewers, r.streams)*(r.kbits()+liveAudio)) / 8e6 * liveDuration.Seconds()
+	gigabytes := float64(cmp.Or(r.viewers, r.streams)*(r.kbits()+r.audioKbits())) / 8e6 * liveDuration.Seconds()
 	got := figures{"s/GB": cpu.Seconds() / gigabytes, "MB": float64(server.memory(b)) / 1e6}
 	if slices.Sort(delays); len(delays) > 0 {
 		got["ms-p50"], got["ms-p99"] = harness.Median(delays), delays[len(delays)*99/100]

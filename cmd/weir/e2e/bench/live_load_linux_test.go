@@ -109,7 +109,7 @@ func spread(n int, over time.Duration) func(func(int) bool) {
 
 // observe waits for liveDuration, and returns the delays in that time. It fails unless all viewers, or else all
 // publishers, have had the stream's frame rate.
-func (l *liveLoad) observe(isSegmented bool) (delays []float64, err error) {
+func (l *liveLoad) observe(fps int, isSegmented bool) (delays []float64, err error) {
 	clients := l.viewers
 	if len(clients) == 0 {
 		clients = l.streams
@@ -126,10 +126,10 @@ func (l *liveLoad) observe(isSegmented bool) (delays []float64, err error) {
 	var seconds []float64
 	var mean float64
 	for _, c := range clients {
-		s := float64(c.frames.Load()) / liveFPS
+		s := float64(c.frames.Load()) / float64(fps)
 		seconds, mean = append(seconds, s), mean+s/float64(len(clients))
 	}
-	slack := 0.8 // the ends of the measurement may cut off a merged write, or a segment
+	slack := max(0.8, 1/float64(fps)) // the ends of the measurement may cut off a frame, a merged write or a segment
 	if isSegmented {
 		slack = liveGOP.Seconds() + 0.1
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 	"time"
 
@@ -21,6 +22,7 @@ var mediaMTXBinary = flag.String("mediamtx", "", "the MediaMTX `binary` that Ben
 const (
 	idleCamerasRow   = "mediamtx-cameras-idle"
 	viewedCamerasRow = "mediamtx-cameras-viewed"
+	slowCamerasRow   = "mediamtx-cameras-slow"
 )
 
 // mediaMTXRows run both servers with their defaults, so their LL-HLS differs: MediaMTX has shorter parts, and separate
@@ -31,13 +33,17 @@ var mediaMTXRows = []liveRow{
 	{"mediamtx-ll-hls", 1, 80, "ll-hls", 6 * time.Second, 4 * time.Second},
 	{idleCamerasRow, 100, 0, "", 10 * time.Second, 0},
 	{viewedCamerasRow, 100, 100, "rtsp", 10 * time.Second, 3 * time.Second},
+	{slowCamerasRow, 100, 100, "rtsp", 10 * time.Second, 3 * time.Second},
 }
 
-func (r liveRow) hasCameras() bool { return r.name == idleCamerasRow || r.name == viewedCamerasRow }
+func (r liveRow) hasCameras() bool { return strings.HasPrefix(r.name, "mediamtx-cameras") }
 
 // kbits returns the bit rate of the row's video.
 func (r liveRow) kbits() int {
-	if r.hasCameras() {
+	switch {
+	case r.fps() != liveFPS:
+		return 200
+	case r.hasCameras():
 		return 1000
 	}
 	return 2000
@@ -67,12 +73,14 @@ func startMediaMTX(b *testing.B, row liveRow) *liveTarget {
 	web, rtmp, rtsp := proxytest.ClosedAddr(b), proxytest.ClosedAddr(b), proxytest.ClosedAddr(b)
 	config, err := json.Marshal(map[string]any{
 		"logLevel": "error", "rtspTransports": []string{"tcp"}, "rtspAddress": rtsp, "rtmpAddress": rtmp,
-		"hlsAddress": web, "webrtc": false, "srt": false, "moq": false, "paths": paths,
+		"hlsAddress": web, "webrtc": false, "srt": false, "paths": paths,
 	})
 	proxytest.Must(b, err)
 	file := proxytest.File(b, "mediamtx.yml", config)
 	cmd := exec.Command(*mediaMTXBinary, file)
 	cmd.Dir = filepath.Dir(file) // for the certificates that it generates
+	// Older versions refuse this setting in the file.
+	cmd.Env = append(cmd.Environ(), "MTX_MOQ=no")
 	return &liveTarget{measuredProcess: startMeasured(b, "mediamtx", rtmp, cmd), origin: origin, urls: map[string]string{
 		"rtmp": "rtmp://" + rtmp + "/live/s%d", "rtsp": "rtsp://" + rtsp + "/live/s%d",
 		"ll-hls": "http://" + web + "/live/s%d/index.m3u8",

@@ -61,9 +61,9 @@ func startVODEdge(t *testing.T, asset []byte, every time.Duration) *vodEdge {
 	t.Cleanup(origin.Close)
 	host, _, _ := net.SplitHostPort(c.addr) // viewers drop datagrams from any other address
 	c.Process = proxytest.Start(t, exec.Command(harness.ReleaseBinary(t), "-rtsp", c.addr, "-http", host+":0",
-		"-admin", c.admin, "-splitter.udp", host+":0", "-splitter.lag", "1m", "-splitter.linger", "0s",
+		"-admin", c.admin, "-splitter.udp", host+":0", "-splitter.write-timeout", "1m", "-splitter.linger", "0s",
 		"-log.level", "warn",
-		"-splitter.title", "/movie="+origin.URL+"/movie.mp4", "-splitter.title",
+		"-vod", "/movie="+origin.URL+"/movie.mp4", "-vod",
 		"/near="+origin.URL+"/near.mp4#mode=near,every="+every.String()))
 	proxytest.WaitFor(t, "the edge listens", func() bool {
 		conn, err := net.Dial("tcp", c.addr)

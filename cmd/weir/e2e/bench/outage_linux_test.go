@@ -21,8 +21,9 @@ import (
 var (
 	outageBinaries = flag.String("weir", "", "BenchmarkFleetOutage: absolute `paths` of one binary, or of one per "+
 		"edge with commas. The first edge fails, and the agents run the last binary")
-	outageEvents = flag.String("events", "origins,kill,freeze,unplug", "BenchmarkFleetOutage: the `events` to run")
-	outageRuns   = flag.Int("runs", 1, "BenchmarkFleetOutage: print the medians of this `number` of runs")
+	outageEvents = flag.String("events", "origins,kill,freeze,unplug,packagers,show",
+		"BenchmarkFleetOutage: the `events` to run")
+	outageRuns = flag.Int("runs", 1, "BenchmarkFleetOutage: the `number` of runs of each event")
 )
 
 // An outagePhase is something that happens to the first edge, and the time for which viewers are then measured.
@@ -48,18 +49,40 @@ const outageCalm = 8 * time.Second
 
 // BenchmarkFleetOutage prints what viewers get when one of three edges behind HAProxy fails. That edge pulls and
 // packages the live stream, and owns the proxied playlist. An nginx cache on each edge's host shares its fate. Each
-// event has a new deployment, because a player that has stalled has a longer buffer.
+// event has a new deployment, because a player that has stalled has a longer buffer. The events "packagers" and
+// "show" have deployments of their own; see runPackagers and runShow.
 func BenchmarkFleetOutage(b *testing.B) {
 	table := &outageTable{cells: map[outageRow]*[2][]stallFigure{}}
+	packagers := &packagerTable{cells: map[[2]string][]stallFigure{}}
+	shows := &showBench{dir: b.TempDir(), cells: map[showCell][]stallFigure{}}
 	for range *outageRuns {
 		for event := range strings.SplitSeq(*outageEvents, ",") {
-			if outagePhases[event] == nil {
-				b.Fatalf("-events %s: must be origins, kill, freeze or unplug", event)
+			switch {
+			case event == "packagers":
+				for _, segmentType := range []string{"mpegts", "fmp4"} {
+					b.Run(event+"/"+segmentType, func(b *testing.B) { runPackagers(b, segmentType, packagers) })
+				}
+			case len(showEventsOf(event)) > 0:
+				shows.run(b, showEventsOf(event))
+			case outagePhases[event] != nil:
+				b.Run(event, func(b *testing.B) { runOutage(b, outagePhases[event], table) })
+			default:
+				b.Fatalf("-events %s: must be origins, kill, freeze, unplug, packagers, show, or show/ and one of "+
+					"calm, drain, upgrade, rolling, kill, freeze and encoder", event)
 			}
-			b.Run(event, func(b *testing.B) { runOutage(b, outagePhases[event], table) })
 		}
 	}
 	table.print()
+	packagers.print()
+	shows.print()
+}
+
+// outageBinary returns the first binary of -weir, or else builds one.
+func outageBinary(b *testing.B) string {
+	if first, _, _ := strings.Cut(*outageBinaries, ","); first != "" {
+		return first
+	}
+	return harness.ReleaseBinary(b)
 }
 
 func runOutage(b *testing.B, phases []outagePhase, table *outageTable) {
@@ -103,9 +126,16 @@ func (t *outageTable) add(row outageRow, own, others stallFigure) {
 	cells[1] = append(cells[1], others)
 }
 
-func (t *outageTable) print() {
+func printMedianLegend() {
 	fmt.Printf("\nLongest stall in seconds, and the sum of several; > marks one that had not ended. Medians of %d.\n",
 		*outageRuns)
+}
+
+func (t *outageTable) print() {
+	if len(t.rows) == 0 {
+		return
+	}
+	printMedianLegend()
 	w := tabwriter.NewWriter(os.Stdout, 0, 0, 2, ' ', 0)
 	defer w.Flush()
 	fmt.Fprintln(w, "AN EDGE\tSTREAM\tPLAYER\tAT THAT EDGE\tAT THE OTHERS")
@@ -118,7 +148,8 @@ func (t *outageTable) print() {
 // A stallFigure sums up a player's stalls, in seconds.
 type stallFigure struct {
 	longest, total float64
-	isOpen         bool // the longest had not ended
+	isOpen         bool   // the longest had not ended
+	fatal          string // the player's first fatal error
 }
 
 func (f stallFigure) String() string {

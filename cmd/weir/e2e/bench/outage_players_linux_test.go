@@ -6,6 +6,7 @@ import (
 	"bufio"
 	"cmp"
 	"context"
+	"encoding/json"
 	"io"
 	"net"
 	"net/http"
@@ -26,8 +27,10 @@ import (
 )
 
 const (
-	// minStall is the shortest pause that counts. The page reports hls.js's progress every 200 ms.
+	// minStall is the shortest pause between arrivals of media that counts.
 	minStall = 500 * time.Millisecond
+	// minBrowserStall is the shortest stall that counts in a browser, whose playheads are sampled every 100 ms.
+	minBrowserStall = 250 * time.Millisecond
 	// outageRetryDelay is how long a model player waits to reload a playlist, and any player to reconnect.
 	outageRetryDelay = 200 * time.Millisecond
 	clipFrame        = time.Second / 25
@@ -36,25 +39,34 @@ const (
 // A stallMeter records when one player has nothing to play.
 type stallMeter struct {
 	stream, measure string
-	isWait          bool // its pauses are normal: they have no sum, and count in full if they began before a phase
+	isWait          bool          // its pauses are normal: they have no sum, and count in full across phases
+	shortest        time.Duration // replaces minStall unless 0
 
 	mu     sync.Mutex
 	ends   time.Time // of the player's buffer; zero until it starts
 	stalls [][2]time.Time
+	fatal  string // the first fatal error of a player in a browser
 }
 
 // add notes that media of the given duration has arrived. With 0, the meter measures the pauses between calls.
-func (m *stallMeter) add(media time.Duration) {
-	now := time.Now()
+func (m *stallMeter) add(media time.Duration) { m.addAt(time.Now(), media) }
+
+func (m *stallMeter) addAt(now time.Time, media time.Duration) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.ends.IsZero() && now.Sub(m.ends) >= minStall {
+	if !m.ends.IsZero() && now.Sub(m.ends) >= cmp.Or(m.shortest, minStall) {
 		m.stalls = append(m.stalls, [2]time.Time{m.ends, now})
 	}
 	if now.After(m.ends) {
 		m.ends = now
 	}
 	m.ends = m.ends.Add(media)
+}
+
+func (m *stallMeter) fail(text string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.fatal = cmp.Or(m.fatal, text)
 }
 
 func (m *stallMeter) end() time.Time {
@@ -69,19 +81,24 @@ func (m *stallMeter) hasStarted() bool { return !m.end().IsZero() }
 func (m *stallMeter) between(began, now time.Time) (f stallFigure) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	f.fatal = m.fatal
 	for i, stall := range append(slices.Clone(m.stalls), [2]time.Time{m.ends, now}) {
 		length := min(stall[1].Sub(stall[0]), stall[1].Sub(began))
 		if m.isWait && length > 0 {
 			length = stall[1].Sub(stall[0])
 		}
-		if length < minStall {
+		isOpen, shortest := i == len(m.stalls), cmp.Or(m.shortest, minStall)
+		if isOpen {
+			shortest = minStall // a browser's last report may be on its way
+		}
+		if length < shortest {
 			continue
 		}
 		if !m.isWait {
 			f.total += length.Seconds()
 		}
 		if length.Seconds() > f.longest {
-			f.longest, f.isOpen = length.Seconds(), i == len(m.stalls)
+			f.longest, f.isOpen = length.Seconds(), isOpen
 		}
 	}
 	return f
@@ -249,23 +266,52 @@ func (p *outagePlayers) startHLSModel(ctx context.Context, stream, address strin
 	return waits
 }
 
-// startBrowser plays each URL with hls.js in Chromium.
-func (p *outagePlayers) startBrowser(meters map[string]*stallMeter) {
+// These prefixes before a URL select another player than hls.js in startBrowser.
+const (
+	shakaPrefix = "shaka:"
+	dashPrefix  = "dash:"
+)
+
+// browserMeters are the meters of the players in a browser, by URL.
+type browserMeters map[string]*stallMeter
+
+// ServeHTTP receives the reports of testdata/outage.html. They have the page's timestamps, so that a late report is
+// no stall.
+func (meters browserMeters) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var reports []struct {
+		Src, Fatal   string
+		From, Millis int64
+	}
+	if err := json.NewDecoder(r.Body).Decode(&reports); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	for _, report := range reports {
+		if report.Fatal != "" {
+			meters[report.Src].fail(report.Fatal)
+		} else {
+			meters[report.Src].addAt(time.UnixMilli(report.From), time.Duration(report.Millis)*time.Millisecond)
+		}
+	}
+}
+
+// startBrowser plays each URL in Chromium.
+func (p *outagePlayers) startBrowser(meters browserMeters) {
 	t := p.host.LAN.T
-	script := harness.RepoPath("build/players/hls.min.js")
-	if _, err := os.Stat(script); err != nil {
-		proxytest.Missing(t, "build/players/hls.min.js, which make deps fetches", "")
+	files := map[string]string{"/{$}": "testdata/outage.html"}
+	for _, name := range []string{"hls.min.js", "dash.all.min.js", "shaka-player.compiled.js"} {
+		files["/"+name] = harness.RepoPath("build/players/" + name)
+		if _, err := os.Stat(files["/"+name]); err != nil {
+			proxytest.Missing(t, "build/players/"+name+", which make deps fetches", "")
+		}
 	}
 	mux, query := http.NewServeMux(), url.Values{}
-	for route, file := range map[string]string{"/{$}": "testdata/outage.html", "/hls.min.js": script} {
+	for route, file := range files {
 		mux.HandleFunc(route, func(w http.ResponseWriter, r *http.Request) { http.ServeFile(w, r, file) })
 	}
-	mux.HandleFunc("/progress", func(_ http.ResponseWriter, r *http.Request) {
-		for _, address := range r.URL.Query()["src"] {
-			meters[address].add(0)
-		}
-	})
-	for address := range meters {
+	mux.Handle("/progress", meters)
+	for address, m := range meters {
+		m.shortest = minBrowserStall
 		query.Add("src", address)
 	}
 	var listener net.Listener

@@ -48,9 +48,7 @@ func startOutageSite(b *testing.B) *outageSite {
 	}
 	s.origins, s.edges, s.viewers, s.weir, s.nginx = hosts[:3], hosts[3:6], hosts[6:9], hosts[9], hosts[10]
 	binaries := strings.Split(*outageBinaries, ",")
-	if *outageBinaries == "" {
-		binaries[0] = harness.ReleaseBinary(b)
-	}
+	binaries[0] = outageBinary(b)
 	s.write("cluster.keys", strings.Repeat("5a", 32))
 	s.startOrigins(binaries[len(binaries)-1])
 	for i, h := range s.edges {
@@ -91,9 +89,13 @@ func (s *outageSite) clusterFlags(h *harness.Host) []string {
 	return flags
 }
 
-func (s *outageSite) startOrigins(binary string) {
+func (s *outageSite) writeClip() {
 	proxytest.Need(s.b, "ffmpeg", "ffmpeg")
 	harness.RunFFmpeg(s.b, s.dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
+}
+
+func (s *outageSite) startOrigins(binary string) {
+	s.writeClip()
 	s.origins[0].Start("ffmpeg", "-nostdin", "-v", "error", "-re", "-stream_loop", "-1", "-i", s.dir+"/clip.mp4",
 		"-c", "copy", "-f", "hls", "-hls_time", "2", "-hls_list_size", "6", "-hls_flags", "temp_file",
 		s.dir+"/index.m3u8")
@@ -213,10 +215,15 @@ func (s *outageSite) assignViewers() {
 	for i, h := range s.viewers {
 		for s.edgeOf(h, s.weir) != s.edges[i].Name || s.edgeOf(h, s.nginx) != s.edges[i].Name {
 			next++
-			s.lan.Batch(h.Namespace, fmt.Sprintf("addr add 10.77.0.%d/32 dev media\n"+
-				"route replace 10.77.0.0/24 dev media src 10.77.0.%[1]d\n", next))
+			s.setSource(h, next)
 		}
 	}
+}
+
+// setSource makes a host send from the address 10.77.0.n.
+func (s *outageSite) setSource(h *harness.Host, n int) {
+	s.lan.Batch(h.Namespace, fmt.Sprintf("addr add 10.77.0.%d/32 dev media\n"+
+		"route replace 10.77.0.0/24 dev media src 10.77.0.%[1]d\n", n))
 }
 
 func (s *outageSite) edgeOf(viewer, balancer *harness.Host) string {

@@ -39,7 +39,7 @@ func BenchmarkRadio(b *testing.B) {
 		}
 		return err == nil && res.StatusCode == http.StatusOK
 	})
-	weir := startMeasured(b, "weir", web, exec.Command(harness.ReleaseBinary(b), "-splitter.source", "/radio="+station,
+	weir := startMeasured(b, "weir", web, exec.Command(harness.ReleaseBinary(b), "-source", "/radio="+station,
 		"-rtsp", "", "-http", web,
 		"-admin", admin, "-splitter.udp", "", "-passthrough.udp", "", "-log.level", "warn"))
 	for _, url := range []string{station, "http://" + web + "/radio.mp3"} {

@@ -184,7 +184,7 @@ func BenchmarkVODSegments(b *testing.B) {
 	origin := httptest.NewServer(&harness.FileOrigin{Dir: dir})
 	b.Cleanup(origin.Close)
 	measure := func(binary string) (got figures, sum []byte) {
-		weir, _ := startBuild(b, binary, "-splitter.title", "/cinema/*="+origin.URL+"/*.mp4")
+		weir, _ := startBuild(b, binary, "-vod", "/cinema/*="+origin.URL+"/*.mp4")
 		defer weir.stop()
 		at := "http://" + weir.addr + "/cinema/movie/"
 		names := regexp.MustCompile(`film_0_\w+\.m4s`).FindAllString(string(bodyOf(b, at+"film_0.m3u8")), -1)

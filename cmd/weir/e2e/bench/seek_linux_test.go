@@ -205,7 +205,8 @@ func (s *seekingViewer) check(a packetInfo) {
 	}
 	rate, is := 90000.0, float64(a.number)/splittertest.VideoFrameRate
 	if a.track == 1 {
-		rate, is = 48000, float64(a.number)/splittertest.AudioFrameRate-0.04 // the first video frame's PTS is 40 ms after its DTS
+		// The first video frame's PTS is 40 ms after its DTS.
+		rate, is = 48000, float64(a.number)/splittertest.AudioFrameRate-0.04
 	}
 	after := float64(int32(a.timestamp-at.timestamp[a.track])) / rate
 	shown := at.from + after

@@ -28,8 +28,8 @@ func BenchmarkVODOverRTSP(b *testing.B) {
 			exec.Command(binary, append([]string{"-rtsp", addr, "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 				"-splitter.udp", host + ":0", "-splitter.linger", "0s", "-log.level", "warn"}, flags...)...))
 	}
-	source := edge("source", "-splitter.title", "/live="+asset)
-	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-splitter.title", "/movie="+asset, "-splitter.title",
+	source := edge("source", "-vod", "/live="+asset)
+	weir := edge("weir", "-origin", "rtsp://"+source.addr, "-vod", "/movie="+asset, "-vod",
 		"/near="+asset+"#mode=near,every=30s")
 	for _, transport := range []string{"tcp", "udp"} {
 		b.Run("transport="+transport, func(b *testing.B) {

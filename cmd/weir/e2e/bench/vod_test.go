@@ -30,7 +30,7 @@ func BenchmarkVODFirstSegment(b *testing.B) {
 		files.ServeHTTP(w, r)
 	}))
 	b.Cleanup(origin.Close)
-	n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+	n := harness.StartNode(b, "-http", "127.0.0.1:0", "-splitter.udp", "", "-vod",
 		"/cinema/*="+origin.URL+"/*.mp4")
 	get := func(url string) string {
 		res, err := http.Get(url)

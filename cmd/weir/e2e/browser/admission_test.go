@@ -52,7 +52,7 @@ func TestSignedHLSPlays(t *testing.T) {
 	token, err := admission.Sign(secret, "", admission.Claim{Path: "/stored", Until: time.Now().Add(time.Hour)})
 	proxytest.Must(t, err)
 	cookie := harness.StartCacheEdge(t, origin.URL, "-admission.keys", keys)
-	query := harness.StartCacheEdge(t, origin.URL, "-admission.keys", keys, "-admission.carry", "query")
+	query := harness.StartCacheEdge(t, origin.URL, "-admission.keys", keys, "-admission.token-transport", "query")
 	here.add("hls.js cookie", "hls", cookie+"/stored/index.m3u8", 0.7)
 	below := cookie + "/stored/player.html?token=" + token + "&" + here.tasks[0].query
 	other := &playerGrid{reports: here.reports, latest: here.latest}

@@ -37,7 +37,7 @@ func TestLiveDASHPlays(t *testing.T) {
 	startEdge := func() *edge.Node {
 		return harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(),
 			"-origin", origins[1].URL(),
-			"-admission.keys", file, "-admission.carry", "query")
+			"-admission.keys", file, "-admission.token-transport", "query")
 	}
 	n := startEdge()
 	var active, next atomic.Pointer[edge.Node]

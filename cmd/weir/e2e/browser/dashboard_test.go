@@ -181,7 +181,8 @@ const busyOrigins = `(real => fetch = (url, ...rest) => !/origins(\?|$)/.test(ur
 	Promise.resolve(Response.json({total: 1, items: [{
 		agent: 'media-server-01-origin', scheme: 'https', name: '192.168.100.101:8443', state: 'up', draining: true,
 		since: '2020-01-01T10:00:00Z', pools: ['/live/', '/vod/'], streams: ['/live/a', '/live/b'], weight: 100,
-		sessions: 1200, load: 1, failures: 120, dials: 12000, last_error: 'connection refused',
+		sessions: 1200, load: 0.745, failures: 120, dials: 12000, last_error: 'connection refused',
+		last_error_at: '2020-01-01T10:00:00Z', drained_by: ['operator', 'agent'],
 		recent: {requests: 12000, failures: 120, first_byte_seconds: 0.12, '2xx': 11880, '5xx': 120},
 	}]})))(fetch); true`
 
@@ -195,6 +196,9 @@ func TestOriginsPageFitsALaptop(t *testing.T) {
 	d.press("Origins")
 	d.expect("tbody", "media-server-01-origin")
 	d.screenshot("origins")
+	d.expect("tbody", "ago: connection refused")
+	d.waitUntil(`(range => (range.selectNodeContents(document.querySelector('[data-label=Load]')),
+		range.getBoundingClientRect().height < 24))(new Range())`) // one line
 	var hidden int
 	d.eval(`(s => s.scrollWidth - s.clientWidth)(document.querySelector('[aria-label="Origins table"]'))`, &hidden)
 	if hidden > 0 {
@@ -216,7 +220,7 @@ func TestDashboardLinksAnEndedEventToItsFile(t *testing.T) {
 	dir := t.TempDir()
 	events := filepath.Join(dir, "events")
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-admin.token", "t0ken", "-publish", "/live/",
-		"-splitter.wait", "1s", "-timeshift.dir", t.TempDir(), "-timeshift", "/live/=1h",
+		"-splitter.reconnect-timeout", "1s", "-timeshift.dir", t.TempDir(), "-timeshift", "/live/=1h",
 		"-timeshift.export", "/live/="+events, "-vod", "/events="+events, "-admission.shed-cpu=0")
 	d := openDashboard(t, n, "t0ken")
 	d.expect("main", "No problems.")
@@ -239,7 +243,7 @@ func TestDashboardShowsProxiedStreams(t *testing.T) {
 	files := httptest.NewServer(http.FileServer(http.Dir(dir)))
 	t.Cleanup(files.Close)
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-admin.token", "t0ken", "-mode", "cache,passthrough",
-		"-origin", files.URL, "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-admission.window", "10m")
+		"-origin", files.URL, "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-admission.session-timeout", "10m")
 	camera := "rtsp://" + n.Front.RTSPAddr().String() + harness.LivePath
 	proxytest.Start(t, exec.Command("ffmpeg", "-rtsp_transport", "tcp", "-i", camera, "-c", "copy", "-f", "null", "-"))
 	harness.RunFFmpeg(t, dir, "-i", "http://"+n.Front.HTTPAddr().String()+"/film.mp4", "-c", "copy", "-f", "null", "-")

@@ -50,14 +50,19 @@ type broadcast struct {
 	packager *proxytest.Process // may be the encoder
 }
 
+// encoderArguments returns ffmpeg's inputs and codecs for a broadcast. inputOptions precede each input.
+func encoderArguments(inputOptions string, number int) string {
+	source := fmt.Sprintf("nullsrc=s=%dx%d:r=%d,geq='16+219*mod(floor((%d+N)/2^floor(X/%d)),2)':128:128",
+		frameWidth, frameHeight, frameRate, newFrameID(number, 0), barWidth)
+	return fmt.Sprintf("%s -f lavfi -i %s %[1]s -f lavfi -i anullsrc=r=48000:cl=mono "+
+		"-c:v libx264 -threads 1 -preset ultrafast -tune zerolatency -qp 20 -g %[3]d -c:a aac", inputOptions, source,
+		gopFrames)
+}
+
 // encodeTo returns a liveOrigin.broadcast for ffmpeg's output options.
 func encodeTo(output string) func(*testing.T, int) *broadcast {
 	return func(t *testing.T, number int) *broadcast {
-		source := fmt.Sprintf("nullsrc=s=%dx%d:r=%d,geq='16+219*mod(floor((%d+N)/2^floor(X/%d)),2)':128:128",
-			frameWidth, frameHeight, frameRate, newFrameID(number, 0), barWidth)
-		args := fmt.Sprintf("-v error -y -progress - -re -f lavfi -i %s -re -f lavfi -i anullsrc=r=48000:cl=mono "+
-			"-c:v libx264 -threads 1 -preset ultrafast -tune zerolatency -qp 20 -g %d -c:a aac %s",
-			source, gopFrames, output)
+		args := "-v error -y -progress - " + encoderArguments("-re", number) + " " + output
 		p := proxytest.Start(t, exec.Command("ffmpeg", strings.Fields(args)...))
 		return &broadcast{p, p}
 	}

@@ -144,7 +144,7 @@ type framePlayer struct {
 var framePlayers = []framePlayer{
 	{name: "ffmpeg", play: showWithFFmpeg, hasDASH: true},
 	{name: "vlc", play: showWithVLC, hasDASH: true, keepsTime: true, holdsLastReload: true},
-	{name: "hls.js", play: showWithHLSJS, keepsTime: true},
+	{name: "hls.js", play: showInBrowser, keepsTime: true},
 }
 
 func showWithFFmpeg(t *testing.T, screens []*screen) {
@@ -170,11 +170,13 @@ func showWithVLC(t *testing.T, screens []*screen) {
 	}
 }
 
-func showWithHLSJS(t *testing.T, screens []*screen) {
+// showInBrowser plays HLS with hls.js, and DASH with dash.js.
+func showInBrowser(t *testing.T, screens []*screen) {
 	needBrowser(t)
 	mux, query := http.NewServeMux(), url.Values{}
 	mux.Handle("/", http.FileServer(http.Dir("testdata")))
 	mux.Handle("/hls.min.js", http.FileServer(http.Dir(playerDir)))
+	mux.Handle("/dash.all.min.js", http.FileServer(http.Dir(playerDir)))
 	for i, s := range screens {
 		query.Add("url", s.url)
 		mux.HandleFunc("/screen/"+strconv.Itoa(i), func(_ http.ResponseWriter, r *http.Request) {

@@ -103,7 +103,7 @@ func TestHLSSurvivesPackagingEdgeCrash(t *testing.T) {
 			"-splitter.udp", "", "-passthrough.udp", "", "-cluster.name", fmt.Sprint("edge", i),
 			"-cluster.key-file", key,
 			"-cluster.listen", host+harness.GossipPort, "-cluster.join", hosts[1-i]+harness.GossipPort,
-			"-splitter.lag", "1m", "-drain.notice", "0s")))
+			"-splitter.write-timeout", "1m", "-drain.delay", "0s")))
 	}
 	for _, host := range hosts { // "alive" appears once for the edge's own state and once per node
 		proxytest.WaitFor(t, host+" to see both edges", func() bool {

@@ -143,7 +143,7 @@ func (r *ladderRun) startEdges(flags ...string) {
 	for _, e := range r.renditions {
 		members = append(members, fmt.Sprint(ladderPath, "_", e.height))
 	}
-	flags = append(flags, "-abr", ladderPath+"="+strings.Join(members, ","), "-splitter.udp", "", "-drain.notice", "0s",
+	flags = append(flags, "-abr", ladderPath+"="+strings.Join(members, ","), "-splitter.udp", "", "-drain.delay", "0s",
 		"-cluster.key-file", proxytest.File(r, "key", []byte(strings.Repeat("5a", 32))))
 	log := proxytest.Logger(r).WithOptions(zap.IncreaseLevel(zap.WarnLevel))
 	hosts := []string{proxytest.Host(), proxytest.Host()}
@@ -212,8 +212,8 @@ type ladderReport struct {
 	Notes                    []string // of the player
 }
 
-// play starts the player, and returns once it has settled on the best rendition. The stream has run for a while by then,
-// since a player that starts at its very beginning keeps a shorter buffer.
+// play starts the player, and returns once it has settled on the best rendition. The stream has run for a while by
+// then, since a player that starts at its very beginning keeps a shorter buffer.
 func (r *ladderRun) play() {
 	base := r.line.serve(r)
 	proxytest.WaitFor(r, "10 s of the ladder", func() bool {

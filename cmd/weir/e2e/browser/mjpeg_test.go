@@ -72,7 +72,7 @@ func TestPagePlaysMJPEG(t *testing.T) {
 	proxytest.Need(t, chromium, chromium)
 	t.Parallel()
 	camera := startJPEGCamera(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source", "/cam="+camera)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-source", "/cam="+camera)
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/cam/")
 	frames := map[string]bool{}
 	proxytest.WaitFor(t, "three frames", func() bool {

@@ -51,7 +51,7 @@ func TestPagePlays(t *testing.T) {
 	origins := []*origintest.Origin{edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})}
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", origins[0].URL(), "-origin",
 		origins[1].URL(),
-		"-admission.keys", file, "-admission.carry", "off")
+		"-admission.keys", file, "-admission.token-transport", "off")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+harness.LivePath+"/?latency&token="+token)
 	var now pageReport
 	plays := func(more int) {
@@ -188,7 +188,7 @@ func TestPageNamesUnsupportedAudioCodec(t *testing.T) {
 		cmd.Run() //nolint:errcheck // killed when the request ends
 	}))
 	t.Cleanup(tv.Close)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-source",
 		"/tv="+tv.URL+"/#program=1")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/tv/")
 	proxytest.WaitFor(t, "video, and the name of the unsupported audio codec", func() bool {

@@ -18,7 +18,7 @@ func TestRadioPlays(t *testing.T) {
 	t.Parallel()
 	station := httptest.NewServer(http.HandlerFunc(harness.ServeSilentRadio))
 	t.Cleanup(station.Close)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.source",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-source",
 		"/radio/one="+station.URL+"/stream.mp3")
 	url := "http://" + n.Front.HTTPAddr().String() + "/radio/one"
 	page := openLivePlayers(t, "hls "+url+"/index.m3u8")

@@ -53,7 +53,8 @@ func TestViewerPages(t *testing.T) {
 	origin := edgetest.Origin(t, origintest.Options{})
 	camera := origin.URL()
 	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.linger", "1h",
-		"-admission.keys", filepath.Join(dir, "keys"), "-admission.carry", "off", "-vod", "/vod/*=file://"+dir+"/*.ts",
+		"-admission.keys", filepath.Join(dir, "keys"), "-admission.token-transport", "off",
+		"-vod", "/vod/*=file://"+dir+"/*.ts",
 		"-source", "/cam/door="+camera+"/live/clock#name="+url.PathEscape(markup),
 		"-source", "/cam/dead="+camera+"/missing", "-source", "/radio="+camera+"/live/radio#name=Weir%20FM")
 	edge := "http://" + n.Front.HTTPAddr().String()

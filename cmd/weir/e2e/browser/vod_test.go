@@ -20,7 +20,7 @@ func TestVODPageSeeksBack(t *testing.T) {
 	harness.RunFFmpeg(t, dir, "-i", harness.ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "300", "-c", "copy", "-hls_playlist_type",
 		"vod", "movie.m3u8")
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-vod",
 		"/movie="+harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir}).URL+"/movie.m3u8")
 	page := openTab(t, "http://"+n.Front.HTTPAddr().String()+"/movie/")
 	loaded := func(want float64) {
@@ -120,7 +120,7 @@ func TestVODPagePlaysConvertedAudioWithoutVideo(t *testing.T) {
 func startVODEdge(t testing.TB) (origin *harness.CountingOrigin, at string) {
 	t.Helper()
 	origin, title := harness.MP4Origin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", title)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-vod", title)
 	return origin, "http://" + n.Front.HTTPAddr().String() + "/cinema/movie/"
 }
 
@@ -172,7 +172,7 @@ func TestVODFromHLSAndTS(t *testing.T) {
 	needBrowser(t)
 	t.Parallel()
 	origin, assets := harness.PackagedVODOrigin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", assets)
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-vod", assets)
 	edge := "http://" + n.Front.HTTPAddr().String()
 	wall := &playerGrid{reports: make(chan namedReport, 1000), latest: map[string]*playerReport{}}
 	wall.add("/recorded/ hls.js", "hls", edge+"/recorded/index.m3u8?token=page", 0.7)
@@ -212,7 +212,7 @@ func TestNVODLoops(t *testing.T) {
 	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", harness.ClipPath(), "-t", "10", "-c", "copy", "-bsf:a",
 		"aac_adtstoasc", "movie.mp4")
 	origin := harness.StartCountingOrigin(t, &harness.FileOrigin{Dir: dir})
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-vod",
 		"/movie="+origin.URL+"/movie.mp4")
 	page := openLivePlayers(t, "hls http://"+n.Front.HTTPAddr().String()+"/movie/near.m3u8?t=5")
 	var now []liveReport

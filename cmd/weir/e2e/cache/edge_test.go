@@ -40,7 +40,7 @@ func startCache(t testing.TB, origin string, flags ...string) *cacheEdge {
 	}
 	e := runCache(t, addr,
 		exec.Command(harness.Binary(t), append([]string{"-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
-			"-origin", origin, "-origin.check", "0", "-drain.notice", "0s", "-log.level", "warn"}, flags...)...),
+			"-origin", origin, "-origin.health-interval", "0", "-drain.delay", "0s", "-log.level", "warn"}, flags...)...),
 		"http://"+admin+"/readyz")
 	e.admin = admin
 	return e

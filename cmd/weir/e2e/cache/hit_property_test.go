@@ -73,8 +73,8 @@ func compareHits(t *testing.T, s *hitSite) {
 		{name: "fast path", program: current, scheme: "http"},
 		{name: "fast path with TLS", program: current, scheme: "https"},
 		{name: "net/http", program: current, scheme: "http", isOneShot: true},
-		{name: "HTTP/2", program: current, scheme: "https", http2Server: "go"},
-		{name: "own HTTP/2", program: current, scheme: "https", http2Server: "weir"},
+		{name: "HTTP/2 of net/http", program: current, scheme: "https", http2Server: "go"},
+		{name: "HTTP/2", program: current, scheme: "https", http2Server: "weir"},
 	} {
 		edges[way.name] = s.startEdge(way)
 	}
@@ -84,7 +84,7 @@ func compareHits(t *testing.T, s *hitSite) {
 		want := oracle.do(t.Context(), method, target, headers...)
 		statuses[want.status]++
 		for name, e := range edges {
-			got := e.do(t.Context(), method, target, headers...)
+			got := e.do(t.Context(), method, target, headers...).forLowerTier()
 			if summarize(got) != summarize(want) {
 				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, summarize(got), summarize(want))
 			}
@@ -96,11 +96,14 @@ func compareHits(t *testing.T, s *hitSite) {
 		}
 	}
 	for name, e := range edges {
-		if n := e.fastPathResponses(t); (n >= 100) != (name != "net/http") {
+		if n := e.fastPathResponses(t); (n >= 100) == strings.HasSuffix(name, "net/http") {
 			t.Errorf("%s: %v responses on the fast path", name, n)
 		}
 		for _, counter := range []string{"hits", "misses", "passed", "ram_bytes", "origin_requests"} {
 			proxytest.WaitFor(t, name+" counts the same "+counter, func() bool {
+				if counter == "origin_requests" { // release 10 makes no checks
+					return e.fills(t) == edges["net/http"].fills(t)
+				}
 				return e.cacheCounter(t, counter) == oracle.cacheCounter(t, counter)
 			})
 		}
@@ -131,7 +134,8 @@ func TestLiveHitsAreTheSameEveryWay(t *testing.T) {
 				t.Fatalf("%s %s %q\nfast path: %s\nnet/http: %s", method, target, headers, summarize(got), summarize(want))
 			}
 		}
-		if n := e.fastPathResponses(t) - before; n < 30 || len(s.paths) < 3 {
+		hasHits := http2Server != "go"
+		if n := e.fastPathResponses(t) - before; (n >= 30) != hasHits || len(s.paths) < 3 {
 			t.Errorf("%v responses on the fast path, for %q", n, s.paths)
 		}
 		s.paths = nil
@@ -141,6 +145,17 @@ func TestLiveHitsAreTheSameEveryWay(t *testing.T) {
 func (e *cacheEdge) cacheCounter(t *testing.T, name string) float64 {
 	n, err := harness.Metric(e.admin, "weir_cache_"+name+"_total")
 	proxytest.Must(t, err)
+	return n
+}
+
+// fills returns the requests to the origin without the checks, which are renewed by the clock.
+func (e *cacheEdge) fills(t *testing.T) float64 {
+	n := e.cacheCounter(t, "origin_requests")
+	for _, answer := range []string{"none", "same", "other", "refused"} {
+		checks, err := harness.Metric(e.admin, `weir_cache_checks_total{answer="`+answer+`"}`)
+		proxytest.Must(t, err)
+		n -= checks
+	}
 	return n
 }
 
@@ -156,6 +171,15 @@ var (
 	edgeNameOrTTL = regexp.MustCompile(`weir-\w+|ttl=\d+|; Secure|SameSite=\w+`)
 	edgeURL       = regexp.MustCompile(`^https?://127[\d.:]+`)
 )
+
+// forLowerTier returns the response as a lower tier reads it, which is how release 10 sends it to one.
+func (a response) forLowerTier() response {
+	if shared := a.header["Weir-Cache-Control"]; shared != nil {
+		a.header["Cache-Control"] = shared
+		delete(a.header, "Weir-Cache-Control")
+	}
+	return a
+}
 
 // summarize describes a response, without what depends on the clock, the process or the connection.
 func summarize(a response) string {
@@ -201,6 +225,7 @@ func newHitSite(t *testing.T, flags []string) *hitSite {
 	proxytest.Must(t, err)
 	s.origin = harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "public, max-age=3600")
+		w.Header().Set("Access-Control-Allow-Origin", "*") // CORS probes would add to the origin's requests
 		w.Header().Set("Etag", `"a"`)
 		switch path.Base(r.URL.Path) {
 		case "vary.ts":
@@ -225,7 +250,8 @@ func (s *hitSite) writeCredentials() {
 	key = pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})
 	proxytest.Must(s.t, os.WriteFile(filepath.Join(s.dir, "key"), key, 0o600))
 	proxytest.Must(s.t, os.WriteFile(filepath.Join(s.dir, "keys"), []byte(hitKeys), 0o600))
-	s.token, err = admission.Sign([]byte(hitKeys), "", admission.Claim{Path: "/", Until: time.Now().Add(time.Hour)})
+	until := time.Now().Add(48 * time.Hour) // an earlier end would shorten the lifetimes, second by second
+	s.token, err = admission.Sign([]byte(hitKeys), "", admission.Claim{Path: "/", Until: until})
 	proxytest.Must(s.t, err)
 }
 
@@ -234,7 +260,7 @@ func (s *hitSite) startEdge(way hitWay) *cacheEdge {
 	t := s.t
 	addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 	cmd := exec.Command(way.program, "-rtsp=", "-admin", admin, "-"+way.scheme, addr,
-		"-origin", s.origin, "-origin.check=0", "-drain.notice=0s", "-log.level=warn", "-cache.prefetch=0",
+		"-origin", s.origin, "-origin.health-interval=0", "-drain.delay=0s", "-log.level=warn", "-cache.prefetch=0",
 		"-admission.keys=keys", "-admission.anonymous=/open/",
 		"-admission.shed-cpu=0", "-admission.shed-memory=0",
 		"-rule=/open/dropped/#drop-request-header=If-None-Match,drop-request-header=Accept-Encoding",

@@ -41,8 +41,14 @@ func TestHLSViewersCostOnePlaylist(t *testing.T) {
 	f("no-cache", "no-cache", 25) // on the playlist, as many packagers send it
 }
 
-// Requests for a segment that arrive over real sockets while the origin is still responding share one fill.
+// Requests for a segment that arrive over real sockets while the origin is still responding share one fill. Unless the
+// operator permits that, the first viewer's own request precedes it, and each other viewer is checked.
 func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
+	t.Run("public", func(t *testing.T) { checkCollapse(t, 1, 1, "-rule", "/#public") })
+	t.Run("default", func(t *testing.T) { checkCollapse(t, 2, 51) })
+}
+
+func checkCollapse(t *testing.T, wantFills, wantRequests int, flags ...string) {
 	const viewers = 50
 	var requesting sync.WaitGroup
 	requesting.Add(viewers)
@@ -52,7 +58,7 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 		w.Header().Set("Content-Type", "video/mp2t")
 		w.Write(segment) //nolint:errcheck // the clients see the failure
 	}))
-	edge := harness.StartCacheEdge(t, origin.URL)
+	edge := harness.StartCacheEdge(t, origin.URL, flags...)
 	got := make([]error, viewers)
 	var wg sync.WaitGroup
 	for i := range got {
@@ -67,10 +73,13 @@ func TestConcurrentSegmentRequestsCollapse(t *testing.T) {
 		t.Error(err)
 	}
 	origin.WantNoViewerData(t)
-	if n := origin.WantEachOnce(t, "segment", func(string) bool { return true }); n != 1 {
-		t.Errorf("%d distinct requests at the origin, want only the segment", n)
+	requests := origin.WantEachOnce(t, "segment", func(string) bool { return true })
+	if fills := len(origin.Requests(isFill)); fills != wantFills || requests != wantRequests {
+		t.Errorf("%d fills among %d requests at the origin, want %d and %d", fills, requests, wantFills, wantRequests)
 	}
 }
+
+func isFill(request string) bool { return !strings.HasSuffix(request, " bytes=0-0") }
 
 // getExactly returns an error unless url responds with 200 and the body want.
 func getExactly(ctx context.Context, url string, want []byte) error {

@@ -234,13 +234,13 @@ func TestRedirectIsNotFollowed(t *testing.T) {
 	e := startCache(t, origin.URL, "-cache.memory", "64MiB")
 	f := func(path, want string) {
 		t.Helper()
-		for n := range 2 {
+		for _, requests := range []int{1, 3, 4} { // the second viewer's own request follows a shared fill
 			a := e.get(t.Context(), path)
 			if !a.hasStatus(http.StatusFound) || a.header.Get("Location") != want {
 				t.Errorf("%s: %d, %v, Location %q, want 302 to %q", path, a.status, a.err,
 					a.header.Get("Location"), want)
 			}
-			origin.WantRequests(t, path, n+1)
+			origin.WantRequests(t, path, requests)
 		}
 	}
 	f("/near.ts", "/there.ts")

@@ -19,6 +19,8 @@ import (
 	"weir/proxy/proxytest"
 )
 
+var originLine = regexp.MustCompile(`(?i)\nOrigin: .*`)
+
 var recordingComment = regexp.MustCompile(`(?m)^#.*\n`)
 
 // The requests in testdata/players were recorded from real players, directly and behind nginx and HAProxy; only their
@@ -60,11 +62,13 @@ func TestRecordedPlayersTakeFastPath(t *testing.T) {
 	for _, name := range recordings {
 		text, err := os.ReadFile(name)
 		proxytest.Must(t, err)
-		for request := range strings.SplitSeq(strings.TrimSpace(recordingComment.ReplaceAllString(string(text), "")), "\n\n") {
+		requests := strings.TrimSpace(recordingComment.ReplaceAllString(string(text), ""))
+		for request := range strings.SplitSeq(requests, "\n\n") {
+			site := originLine.FindString(request) // the first request of a site waits for a CORS probe
 			// A request that overtakes the end of net/http's response stays with net/http.
 			proxytest.WaitFor(t, "the connection is on the fast path", func() bool {
 				before := e.fastPathResponses(t)
-				send("GET /live/segment1.m4s HTTP/1.1\nHost: edge")
+				send("GET /live/segment1.m4s HTTP/1.1\nHost: edge" + site)
 				return e.fastPathResponses(t) > before
 			})
 			before := e.fastPathResponses(t)

@@ -37,8 +37,7 @@ func readsOlderDiskCache(t *testing.T, older string) {
 	start := func(program string) *cacheEdge {
 		addr, admin := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
 		return runCache(t, addr, exec.Command(program, "-mode", "cache", "-http", addr, "-rtsp", "", "-admin", admin,
-			"-origin", origin.URL,
-			"-drain.notice", "0s", "-cache.dir", dir, "-cache.disk", "64MiB"), "http://"+admin+"/readyz")
+			"-origin", origin.URL, "-cache.dir", dir, "-cache.disk", "64MiB"), "http://"+admin+"/readyz")
 	}
 	e := start(older)
 	for path, want := range files {
@@ -88,14 +87,14 @@ func readsOlderSourcesAndPurges(t *testing.T, older string) {
 	})
 	host, dir := proxytest.Host(), t.TempDir()
 	admin, cacheDir := "http://"+host+harness.AdminPort, filepath.Join(dir, "cache")
-	start := func(program string) *cacheEdge {
+	start := func(program, sourceFileFlag string) *cacheEdge {
 		return runCache(t, host+harness.HTTPPort, exec.Command(program, "-http", host+harness.HTTPPort, "-rtsp",
 			host+harness.RTSPPort,
 			"-admin", host+harness.AdminPort, "-splitter.udp", "", "-passthrough.udp", "", "-origin", origin.URL,
-			"-cache.dir", cacheDir, "-cache.disk", "64MiB", "-splitter.source-file", filepath.Join(dir, "sources")),
+			"-cache.dir", cacheDir, "-cache.disk", "64MiB", sourceFileFlag, filepath.Join(dir, "sources")),
 			admin+"/readyz")
 	}
-	e := start(older)
+	e := start(older, "-splitter.source-file") // the only name that release 2 has
 	paths := []string{"/kept", "/prefix/file", "/tagged"}
 	for _, path := range paths {
 		e.get(t.Context(), path).want(t, path, http.StatusOK, make([]byte, 100))
@@ -115,7 +114,7 @@ func readsOlderSourcesAndPurges(t *testing.T, older string) {
 	_, err = os.Stat(filepath.Join(cacheDir, "purges"))
 	proxytest.Must(t, err)
 
-	e = start(harness.Binary(t))
+	e = start(harness.Binary(t), "-source-file")
 	proxytest.Dial(t, "rtsp://"+host+harness.RTSPPort+"/cam/a=b").Request(200, "DESCRIBE", "")
 	isHit := func(path string) bool { return e.get(t.Context(), path, "Cache-Control", "only-if-cached").isHit() }
 	proxytest.WaitFor(t, "a hit for /kept", func() bool { return isHit("/kept") })

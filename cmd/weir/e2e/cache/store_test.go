@@ -21,19 +21,19 @@ import (
 // learn that; after it, requests reach the origin in parallel.
 func TestNoStoreRequestsAreNotQueued(t *testing.T) {
 	t.Parallel()
-	checkNotQueued(t, "/n.bin", 0)
-	checkNotQueued(t, "/n.jpg", 1) // the first response was made for the edge
+	checkNotQueued(t, "/n.bin")
+	checkNotQueued(t, "/n.jpg")
 }
 
-func checkNotQueued(t *testing.T, path string, discarded int64) {
+func checkNotQueued(t *testing.T, path string) {
 	var number atomic.Int64
-	others, again := newBarrier(4+discarded), newBarrier(5)
+	others, again := newBarrier(4), newBarrier(5)
 	origin := harness.NewCacheOrigin(t, func(w http.ResponseWriter, r *http.Request) {
 		n, met := number.Add(1), true
 		switch {
 		case n == 1:
 			<-time.After(300 * time.Millisecond) // lets the other requests arrive
-		case n <= 5+discarded:
+		case n <= 5:
 			met = others()
 		default:
 			met = again()
@@ -59,7 +59,7 @@ func checkNotQueued(t *testing.T, path string, discarded int64) {
 	}
 	f("five on no-store", "600 ms")
 	f("and again", "not queued")
-	origin.WantRequests(t, path, 10+int(discarded))
+	origin.WantRequests(t, path, 10)
 }
 
 // newBarrier returns a function that blocks until n goroutines have called it. It returns false on a timeout.

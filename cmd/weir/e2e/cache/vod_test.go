@@ -94,6 +94,9 @@ func TestLargeVODSegmentsAreStoredOnce(t *testing.T) {
 			if isDown.Load() {
 				panic(http.ErrAbortHandler)
 			}
+			if r.Header["X-Forwarded-For"] != nil {
+				t.Errorf("%s: the origin is asked about a viewer: %v", c.name, r.Header)
+			}
 			w.Header().Set("Etag", `"1"`)
 			if w.Header().Set("Cache-Control", "max-age=3600"); c.fails {
 				w.Header().Set("Cache-Control", "max-age=0")

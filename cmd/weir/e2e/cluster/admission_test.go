@@ -101,7 +101,7 @@ func waitForCounts(t testing.TB, gates []*clusterAdmission) (in int) {
 func TestViewerLimitOverGossip(t *testing.T) {
 	t.Parallel()
 	const limit, meanwhile, rate = 90, 20, 30
-	gates := startAdmissions(t, startPeers(t, 3), fmt.Sprintf("-admission.viewers=%d", limit))
+	gates := startAdmissions(t, startPeers(t, 3), fmt.Sprintf("-admission.max-viewers=%d", limit))
 	come := func(n int, pause time.Duration) (in int) {
 		var all sync.WaitGroup
 		for _, g := range gates {

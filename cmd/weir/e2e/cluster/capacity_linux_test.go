@@ -60,7 +60,7 @@ func TestCapacityHoldsAcrossEdges(t *testing.T) {
 			})
 			var edges []*edge.Node
 			for i := range 4 {
-				edges = append(edges, startTier(t, "-mode=passthrough", "-origin.check=0", "-cluster.join", seed,
+				edges = append(edges, startTier(t, "-mode=passthrough", "-origin.health-interval=0", "-cluster.join", seed,
 					"-cluster.listen", proxytest.Host()+":0", fmt.Sprint("-cluster.name=", i),
 					"-cluster.key-file", keys))
 			}

@@ -114,3 +114,11 @@ func (g *gossipPeer) Tell(topic string, b []byte, ttl time.Duration) {
 
 // Told implements proxy.Peers.
 func (g *gossipPeer) Told(topic string) iter.Seq2[string, []byte] { return g.node.Load().Told(topic) }
+
+// Retain implements proxy.Peers.
+func (g *gossipPeer) Retain(topic string, b []byte) { g.node.Load().Retain(topic, b) }
+
+// Retained implements proxy.Peers.
+func (g *gossipPeer) Retained(topic string) iter.Seq2[string, []byte] {
+	return g.node.Load().Retained(topic)
+}

@@ -76,18 +76,6 @@ func TestOriginDrainSurvivesRestart(t *testing.T) {
 	}
 }
 
-func TestOlderEdgeIsNamed(t *testing.T) {
-	t.Parallel()
-	origin := proxytest.ClosedAddr(t)
-	older := newStoringEdge(t, "-origin", "rtsp://"+origin).withCluster("older")
-	older.start(harness.NeedRelease(t, 6))
-	e := newStoringEdge(t, "-origin", "rtsp://"+origin, "-cluster.join", older.Host+harness.GossipPort).withCluster("a")
-	e.start(harness.Binary(t))
-	awaitOrigins(t, e.Host, `(?s) 0\+\? .*edge older runs an older release`)
-	awaitOrigins(t, e.Host, "edge older runs an older release", "-drain", origin, "-everywhere")
-	awaitOrigins(t, older.Host, ` 0\+\? `)
-}
-
 func TestHTTPOriginIsInUseBetweenRequests(t *testing.T) {
 	t.Parallel()
 	edges := startRedirecting(t, 2)

@@ -7,12 +7,13 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
-	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"weir/cache"
+	"weir/cache/purge"
 	"weir/cmd/weir/internal/harness"
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -74,14 +75,14 @@ func (c *clusterCache) warm(path string) {
 	proxytest.WaitFor(c.t, path+" is stored", func() bool { return !c.isMiss(path) })
 }
 
-// purge calls the admin API's purge endpoint.
+// purge applies a request of the admin API, which must match one object.
 func (c *clusterCache) purge(what, value string) {
 	c.t.Helper()
-	w := httptest.NewRecorder()
-	c.Mode.(proxy.AdminProvider).Admin().ServeHTTP(w,
-		httptest.NewRequest("POST", "/purge?"+url.Values{what: {value}}.Encode(), nil))
-	if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), `"purged":1`) {
-		c.t.Errorf("purge %s %s: %d %s", what, value, w.Code, w.Body)
+	requests := map[string]purge.Request{"url": {URL: value}, "prefix": {Prefix: value}, "tag": {Tag: value}}
+	orders, err := requests[what].Orders()
+	proxytest.Must(c.t, err)
+	if n, err := c.Mode.(*cache.Cache).Purge(c.t.Context(), orders); n != 1 || err != nil {
+		c.t.Errorf("purge %s %s: %d objects, %v", what, value, n, err)
 	}
 }
 

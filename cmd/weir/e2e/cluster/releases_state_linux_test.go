@@ -118,7 +118,7 @@ func TestReadsOlderClusterFile(t *testing.T) {
 
 // A new edge copies the sources and bans of a release, and each edge gets the other's changes.
 func TestMixedClusterSharesSourcesAndBans(t *testing.T) {
-	harness.ForEachReleaseSince(t, 3, func(t *testing.T, older string) {
+	harness.WithLastRelease(t, func(t *testing.T, older string) {
 		a := newStoringEdge(t).withCluster("older")
 		b := newStoringEdge(t, "-cluster.join", a.Host+harness.GossipPort).withCluster("today")
 		agree := func(entries int) {

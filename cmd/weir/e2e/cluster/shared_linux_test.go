@@ -35,7 +35,7 @@ func startPod(t *testing.T, name string, seed *pod, flags ...string) *pod {
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
 	flags = append(flags, "-mode", "cache", "-rtsp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 		"-cluster.listen", "127.0.0.1:0", "-cluster.name", name, "-cluster.key-file", key, "-cluster.require-tls",
-		"-origin.optional", "-drain.notice", "0s", "-admission.window", "1h")
+		"-origin.optional", "-drain.delay", "0s", "-admission.session-timeout", "1h")
 	if seed != nil {
 		flags = append(flags, "-cluster.join", seed.node(seed.Peers.Name()).Gossip.String())
 	}

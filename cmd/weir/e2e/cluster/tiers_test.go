@@ -23,7 +23,7 @@ func rtspURL(n *edge.Node) string { return "rtsp://" + n.Front.RTSPAddr().String
 func startTier(t *testing.T, flags ...string) *edge.Node {
 	t.Helper()
 	return harness.StartNode(t, append([]string{
-		"-splitter.timeout=1h", "-splitter.lag=1m", "-passthrough.udp=", "-origin.timeout=1h",
+		"-splitter.timeout=1h", "-splitter.write-timeout=1m", "-passthrough.udp=", "-origin.timeout=1h",
 	}, flags...)...)
 }
 
@@ -35,7 +35,7 @@ func TestLowerTierLeavesDrainingEdge(t *testing.T) {
 			camera := edgetest.Origin(t, origintest.Options{})
 			upper := []*edge.Node{startTier(t, "-origin", camera.URL()), startTier(t, "-origin", camera.URL())}
 			lower := startTier(t, "-mode", mode, "-origin", rtspURL(upper[0]), "-origin", rtspURL(upper[1])+"#backup",
-				"-origin.check=50ms", "-origin.handover=1ms")
+				"-origin.health-interval=50ms", "-origin.handover=1ms")
 			viewers := []*edgetest.Watcher{edgetest.Watch(t, rtspURL(lower)+harness.LivePath, "tcp")}
 			edgetest.WaitForPackets(t, viewers, 0, 1)
 			upper[0].Front.Drain()
@@ -52,8 +52,8 @@ func TestLoopBetweenTiers(t *testing.T) {
 	t.Parallel()
 	f := func(mode string, more ...string) error {
 		a, b := proxytest.ClosedAddr(t), proxytest.ClosedAddr(t)
-		startTier(t, "-rtsp", b, "-origin", "rtsp://"+a, "-origin.check=0", "-mode", mode)
-		site := startTier(t, append([]string{"-rtsp", a, "-origin", "rtsp://" + b, "-origin.check=0"}, more...)...)
+		startTier(t, "-rtsp", b, "-origin", "rtsp://"+a, "-origin.health-interval=0", "-mode", mode)
+		site := startTier(t, append([]string{"-rtsp", a, "-origin", "rtsp://" + b, "-origin.health-interval=0"}, more...)...)
 		w, err := edgetest.Open(rtspclient.Options{
 			URL: rtspURL(site) + harness.LivePath, Transport: "tcp", Timeout: proxytest.Timeout,
 		})

@@ -4,6 +4,8 @@ package cluster
 
 import (
 	"regexp"
+	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -19,7 +21,7 @@ import (
 func TestOlderProcessesFollowTheNewest(t *testing.T) {
 	t.Parallel() // mostly idle
 	main, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
-	e := harness.StartFleet(t, 1, "-splitter.failback=1s", "-origin.health-interval=500ms", "-splitter.lag=1m",
+	e := harness.StartFleet(t, 1, "-splitter.failback=1s", "-origin.health-interval=500ms", "-splitter.write-timeout=1m",
 		"-source", "/cam="+main.URL()+harness.LivePath+"#backup="+backup.URL()+harness.LivePath).Edges[0]
 	var viewers []*harness.Viewer
 	wantOnly := func(when string, camera *origintest.Origin) {
@@ -45,7 +47,7 @@ func TestOlderProcessesFollowTheNewest(t *testing.T) {
 func TestNewProcessSkipsTheURLThatStalledTheOldOne(t *testing.T) {
 	t.Parallel() // mostly idle
 	main, backup := edgetest.Origin(t, origintest.Options{}), edgetest.Origin(t, origintest.Options{})
-	e := harness.StartFleet(t, 1, "-splitter.failback=0", "-splitter.lag=1m",
+	e := harness.StartFleet(t, 1, "-splitter.failback=0", "-splitter.write-timeout=1m",
 		"-source", "/cam="+main.URL()+harness.LivePath+"#backup="+backup.URL()+harness.LivePath).Edges[0]
 	viewers := harness.Loopback(t).Watch(e.RTSP+"/cam", 1)
 	harness.WaitForVideo(t, "at first", viewers)
@@ -69,7 +71,7 @@ func TestOldProcessLeavesAnEdgeInTime(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // mostly idle
 			camera := edgetest.Origin(t, origintest.Options{})
-			f := harness.StartFleet(t, 2, "-splitter.lag=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
+			f := harness.StartFleet(t, 2, "-splitter.write-timeout=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
 			reader, puller := f.Edges[0], f.Edges[1]
 			viewers := harness.Loopback(t).Watch(reader.RTSP+"/cam", 1)
 			if f.Pullers()[0] == reader {
@@ -95,7 +97,7 @@ func TestOldProcessLeavesAnEdgeInTime(t *testing.T) {
 func TestOldProcessYieldsADuplicatePull(t *testing.T) {
 	t.Parallel() // mostly idle
 	camera := edgetest.Origin(t, origintest.Options{})
-	f := harness.StartFleet(t, 2, "-splitter.lag=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
+	f := harness.StartFleet(t, 2, "-splitter.write-timeout=1m", "-source", "/cam="+camera.URL()+harness.LivePath)
 	var viewers []*harness.Viewer
 	for _, e := range f.Edges {
 		viewers = append(viewers, harness.Loopback(t).Watch(e.RTSP+"/cam", 1)...)
@@ -103,7 +105,10 @@ func TestOldProcessYieldsADuplicatePull(t *testing.T) {
 	puller := f.Pullers()[0]
 	puller.Upgrade()
 	f.WaitForMembers()
-	proxytest.WaitFor(t, "the other edge reads from the new process", func() bool { return len(f.Pullers()) == 1 })
+	proxytest.WaitFor(t, "the other edge reads from the new process", func() bool {
+		hasMoved := func(e *harness.FleetEdge) bool { return e != puller && strings.Contains(e.Output(), "source moved") }
+		return len(f.Pullers()) == 1 && slices.ContainsFunc(f.Edges, hasMoved)
+	})
 	harness.WaitForVideo(t, "after the upgrade", viewers)
 	if counts := camera.Counts(); counts.Pulls != 1 {
 		t.Fatalf("the upgrade has moved the pull: %+v", counts)

@@ -26,7 +26,7 @@ func TestVODIsIdenticalOnAllEdges(t *testing.T) {
 	key := filepath.Join(t.TempDir(), "keys")
 	proxytest.Must(t, os.WriteFile(key, []byte(strings.Repeat("5a", 32)), 0o600))
 	flags := []string{
-		"-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.title", asset + " " + assets, "-cluster.listen",
+		"-http", "127.0.0.1:0", "-splitter.udp", "", "-vod", asset + " " + assets, "-cluster.listen",
 		"127.0.0.1:0", "-cluster.key-file", key,
 	}
 	one := harness.StartNode(t, append(flags, "-cluster.name", "one")...)

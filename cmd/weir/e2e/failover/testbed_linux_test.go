@@ -55,7 +55,7 @@ func newTestbed(t testing.TB, c viewerMix) *testbed {
 	}
 	var flags []string
 	if !c.strict {
-		flags = append(flags, "-origin.check", "1s") // detects recovered origins sooner
+		flags = append(flags, "-origin.health-interval", "1s") // detects recovered origins sooner
 	}
 	r.split, r.relay, r.viewers = r.Hosts["split"], r.Hosts["relay"], r.Hosts["viewers"]
 	r.origins = []*harness.Host{r.Hosts["origin1"], r.Hosts["origin2"]}

@@ -69,6 +69,25 @@ func TestUpgradeAddsBothWebRTCPorts(t *testing.T) {
 	}
 }
 
+func TestSignedLinksNeedADecisionOnState(t *testing.T) {
+	needCluster(t)
+	t.Parallel()
+	f := func(values, want string) {
+		t.Helper()
+		out, err := try("", "helm", helmArgs("template", "default", "--set", values)...)
+		if got := fmt.Sprint(out, err); !strings.Contains(got, want) {
+			t.Errorf("%s: %.300s, want %q", values, got, want)
+		}
+	}
+	const keys = "config.admission.keys=/run/keys"
+	f(keys, "set stateVolume.enabled")
+	f("env[0].name=WEIR_ADMISSION_JWT,env[0].value=/run/jwks", "set stateVolume.enabled")
+	f(keys+",stateVolume.enabled=false", "kind: Deployment")
+	f(keys+",stateVolume.enabled=true", "kind: StatefulSet")
+	f(keys+",diskCache.enabled=true", "kind: StatefulSet")
+	f("config.admission.users=/run/users", "kind: Deployment")
+}
+
 func TestWebRTCAddress(t *testing.T) {
 	needCluster(t)
 	t.Parallel()

@@ -18,7 +18,7 @@ import (
 
 // icecastEncoder returns an ffmpeg that sends MP3 through an edge, with SOURCE if legacy is 1 and otherwise with PUT.
 func icecastEncoder(t *testing.T, mode, origin, password, mount, legacy string) *exec.Cmd {
-	n := harness.StartNode(t, "-mode", mode, "-origin", "http://"+origin, "-origin.check=0", "-http=127.0.0.1:0",
+	n := harness.StartNode(t, "-mode", mode, "-origin", "http://"+origin, "-origin.health-interval=0", "-http=127.0.0.1:0",
 		"-log.access", filepath.Join(t.TempDir(), "access.log"))
 	return exec.Command("ffmpeg", "-v", "error", "-re", "-f", "lavfi", "-i", "sine", "-b:a", "320k",
 		"-content_type", "audio/mpeg", "-legacy_icecast", legacy, "-password", password, "-f", "mp3",

@@ -37,7 +37,7 @@ func TestProgressiveSurvivesOutage(t *testing.T) {
 		harness.ServeSilentRadio(w, r)
 	}))
 	t.Cleanup(station.Close)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-splitter.source",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-origin", camera.URL(), "-source",
 		"/radio/one="+station.URL)
 	var players []*proxytest.Process
 	for _, path := range []string{harness.LivePath + ".ts", "/radio/one.mp3"} {

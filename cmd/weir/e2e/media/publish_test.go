@@ -46,7 +46,7 @@ func startPublishEdge(t *testing.T, flags ...string) publishEdge {
 		"-admission.keys", proxytest.File(t, "keys", []byte(publishKeys)), "-admission.shed-cpu", "0",
 		"-rtsp", "127.0.0.1:0", "-rtsps", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0",
 		"-tls.cert", filepath.Join(dir, "cert.pem"), "-tls.key", filepath.Join(dir, "key.pem"),
-		"-splitter.udp", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.wait", "10m",
+		"-splitter.udp", "127.0.0.1:0", "-splitter.write-timeout", "1m", "-splitter.reconnect-timeout", "10m",
 		"-splitter.timeout", "1m", "-request-timeout", "1m",
 	}, flags...)...)
 	e := publishEdge{

@@ -14,7 +14,7 @@ import (
 func TestRTSPVODIsSharedWithoutGaps(t *testing.T) {
 	t.Parallel()
 	origin := startGstOrigin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.lag", "1m", "-splitter.title",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.udp", "", "-splitter.write-timeout", "1m", "-vod",
 		"/movie="+origin.url+origin.vod)
 	url := "rtsp://" + n.Front.RTSPAddr().String() + "/movie"
 	for plays, duration := range []string{"1", "8"} {

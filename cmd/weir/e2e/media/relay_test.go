@@ -32,7 +32,7 @@ func TestRelayPlayers(t *testing.T) {
 			o := make(t)
 			url := o.url
 			if !*harness.Direct {
-				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.lag", "1m",
+				url = "rtsp://" + harness.StartNode(t, "-mode", "passthrough", "-passthrough.write-timeout", "1m",
 					"-passthrough.timeout", "1m", "-origin.timeout", "1m", "-origin", o.url).Front.RTSPAddr().String()
 			}
 			t.Run("players", func(t *testing.T) { playAll(t, o, url) })

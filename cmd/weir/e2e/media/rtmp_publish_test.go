@@ -77,7 +77,7 @@ func TestRTMPPublishers(t *testing.T) {
 func TestRTMPBackup(t *testing.T) {
 	t.Parallel()
 	flags, _ := rtmpFlags(t)
-	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.wait", "10m",
+	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.reconnect-timeout", "10m",
 		"-splitter.failback", "100ms")...)
 	addr := n.Front.Addr("rtmp").String()
 	publish := func(name string, mark byte) (c *harness.RTMPClient, freeze func()) {
@@ -122,7 +122,7 @@ func TestRTMPBackup(t *testing.T) {
 func TestRTMPLateAudio(t *testing.T) {
 	t.Parallel()
 	flags, _ := rtmpFlags(t)
-	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.wait", "10m")...)
+	n := harness.StartNode(t, append(flags, "-publish", "/live/", "-splitter.reconnect-timeout", "10m")...)
 	var hasAudio atomic.Bool
 	c := harness.DialRTMP(t, n.Front.Addr("rtmp").String(), "publish", "a")
 	proxytest.Go(t, func(ctx context.Context) { c.SendFrames(ctx, 'p', hasAudio.Load) })

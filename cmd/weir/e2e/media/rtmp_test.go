@@ -31,7 +31,8 @@ func rtmpFlags(t testing.TB) (flags []string, ca string) {
 	ca = filepath.Join(dir, "cert.pem")
 	return []string{
 		"-rtmp", "127.0.0.1:0", "-rtmps", "127.0.0.1:0", "-http", "127.0.0.1:0", "-request-timeout", "1m",
-		"-tls.cert", ca, "-tls.key", filepath.Join(dir, "key.pem"), "-splitter.lag", "1m", "-splitter.timeout", "1m",
+		"-tls.cert", ca, "-tls.key", filepath.Join(dir, "key.pem"), "-splitter.write-timeout", "1m",
+		"-splitter.timeout", "1m",
 	}, ca
 }
 
@@ -119,7 +120,7 @@ func TestRTMPPushAndPull(t *testing.T) {
 	core, logs := observer.New(zap.DebugLevel)
 	url := "rtmp://" + addr + "/live/s3cret"
 	n := harness.RunNode(t, zap.New(core), "-rtsp", "127.0.0.1:0", "-splitter.udp", "", "-http", "",
-		"-splitter.lag", "1m", "-admin", "127.0.0.1:0", "-origin", edgetest.Origin(t, origintest.Options{}).URL(),
+		"-splitter.write-timeout", "1m", "-admin", "127.0.0.1:0", "-origin", edgetest.Origin(t, origintest.Options{}).URL(),
 		"-push", harness.LivePath+"="+url, "-source", "/back="+url+"#always")
 	waitForPushes := func(count int) {
 		proxytest.WaitFor(t, "the push starts", func() bool {
@@ -133,7 +134,7 @@ func TestRTMPPushAndPull(t *testing.T) {
 	waitForPushes(before + 1)
 	proxytest.WaitFor(t, "the pull delivers", func() bool { return isLive(t, n, "/back") })
 	wantFFmpegPlays(t, "rtsp://"+n.Front.RTSPAddr().String()+"/back", "tcp")
-	shown := adminText(t, n, "/status.json", "/config", "/metrics", "/api/v1/sources")
+	shown := adminText(t, n, "/status.json", "/api/v1/config", "/metrics", "/api/v1/sources")
 	for _, e := range logs.All() {
 		shown += fmt.Sprintln(e.Message, e.ContextMap())
 	}

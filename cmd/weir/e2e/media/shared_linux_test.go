@@ -249,8 +249,8 @@ func TestEndlessVideoIsShared(t *testing.T) {
 			requests := origins[0].total.Load() + origins[1].total.Load()
 			second := startDownload(t, url, "")
 			pulled := waitForOnePull(t, origins)
-			if origins[0].total.Load()+origins[1].total.Load() != requests {
-				t.Error("the second viewer has caused a request to an origin")
+			if origins[0].total.Load()+origins[1].total.Load() != requests+1 {
+				t.Error("the second viewer has not caused exactly one check at an origin")
 			}
 			waitForMore(t, 6<<10, first, second)
 			got := [][]byte{first.bytes(), second.bytes()}
@@ -289,7 +289,7 @@ func TestSlowFileIsNotShared(t *testing.T) {
 		}
 	}))
 	t.Cleanup(origin.Close)
-	n := harness.StartNode(t, "-http=127.0.0.1:0", "-origin", origin.URL, "-origin.check=0")
+	n := harness.StartNode(t, "-http=127.0.0.1:0", "-origin", origin.URL, "-origin.health-interval=0")
 	_, got, err := harness.Loopback(t).Get("http://" + n.Front.HTTPAddr().String() + "/film.ts")
 	if feed := harness.OnlyFeed(n); err != nil || !bytes.Equal(got, file) || feed.Path != "" {
 		t.Errorf("got %d of %d bytes, error %v, feed %q", len(got), len(file), err, feed.Path)

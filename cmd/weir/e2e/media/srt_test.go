@@ -42,7 +42,7 @@ func startSRTEdge(t testing.TB, more ...string) srtEdge {
 	core, logs := observer.New(zap.DebugLevel)
 	c := edge.NewConfig("weir")
 	proxytest.Must(t, c.Parse(append([]string{
-		"-rtsp", "", "-splitter.udp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.lag", "1m",
+		"-rtsp", "", "-splitter.udp", "", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.write-timeout", "1m",
 		"-srt", "127.0.0.1:0", "-publish", "/live/", "-publish", "/aes/", "-admission.shed-cpu", "0",
 		"-config", proxytest.File(t, "weir.yaml", []byte("srt.passphrase:\n  /aes/: "+srtPassphrase)),
 	}, more...)))
@@ -67,8 +67,9 @@ func (e srtEdge) log() (all string) {
 
 func (e srtEdge) wantNoSecret(t testing.TB) {
 	t.Helper()
-	shown := e.log() + adminText(t, e.Node, "/status.json", "/config", "/metrics", "/api/v1/sources", "/api/v1/streams",
-		"/api/v1/events/recent", "/api/v1/srt-connections", "/api/v1/publishers", "/api/v1/viewers")
+	shown := e.log() + adminText(t, e.Node, "/status.json", "/api/v1/config", "/metrics", "/api/v1/sources",
+		"/api/v1/streams", "/api/v1/events/recent", "/api/v1/srt-connections", "/api/v1/publishers",
+		"/api/v1/viewers")
 	if i := strings.Index(shown, "s3cret"); i >= 0 {
 		t.Errorf("a secret is shown: %s", shown[max(0, i-200):i+6])
 	}
@@ -151,7 +152,7 @@ func TestSRTBackupAtAnotherEdge(t *testing.T) {
 	seed := proxytest.Host() + harness.GossipPort
 	start := func(name, listen string) srtEdge {
 		return startSRTEdge(t, "-cluster.listen", listen, "-cluster.join", seed, "-cluster.name", name,
-			"-cluster.key-file", key, "-drain.delay", "0s", "-splitter.wait", "10m", "-srt.latency", "500ms")
+			"-cluster.key-file", key, "-drain.delay", "0s", "-splitter.reconnect-timeout", "10m", "-srt.latency", "500ms")
 	}
 	a, b := start("a", seed), start("b", "127.0.0.1:0")
 	const query = "?conntimeo=60000&peeridletimeo=60000&passphrase=" + srtPassphrase + "&streamid="
@@ -278,9 +279,10 @@ func TestSRTPushAndSources(t *testing.T) {
 	libsrt := startRelay()
 	first := startSRTEdge(t, "-origin", edgetest.Origin(t, origintest.Options{}).URL(),
 		"-push", harness.LivePath+"=srt://"+relay+options+"&latency=1s&streamid=s3cret")
-	second := startSRTEdge(t, "-source", "/aes/in=srt://"+port+options+"&mode=listener", "-splitter.wait", "2m")
+	second := startSRTEdge(t, "-source", "/aes/in=srt://"+port+options+"&mode=listener",
+		"-splitter.reconnect-timeout", "2m")
 	proxytest.WaitFor(t, "the source is on without a viewer", func() bool { return isLive(t, second.Node, "/aes/in") })
-	third := startSRTEdge(t, "-splitter.wait", "2m", "-source",
+	third := startSRTEdge(t, "-splitter.reconnect-timeout", "2m", "-source",
 		"/tv=srt://"+second.addr+options+"&streamid=%23!::r=aes/in#always",
 		"-source", "/none=srt://"+second.addr+"?streamid=read:none:s3cret#always",
 		"-source", "/wrong=srt://"+second.addr+"?streamid=read:aes/in&passphrase=wrong-s3cret#always")

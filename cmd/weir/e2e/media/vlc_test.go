@@ -23,7 +23,7 @@ func TestVLC(t *testing.T) {
 	t.Parallel()
 	proxytest.Need(t, "cvlc", "vlc-bin vlc-plugin-base")
 	source := edgetest.Origin(t, origintest.Options{}).URL() + harness.LivePath
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-source", "/a="+source,
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.write-timeout", "1m", "-source", "/a="+source,
 		"-source", "/b="+source, "-abr", "/ladder=/a,/b")
 	for _, path := range []string{
 		"a/index.m3u8", "a/plain.m3u8", "a/manifest.mpd", "a.ts", "ladder/index.m3u8", "ladder/manifest.mpd",

@@ -60,13 +60,13 @@ func TestVODSeeksOverRTSP(t *testing.T) {
 	proxytest.Need(t, "ffmpeg", "ffmpeg")
 	t.Parallel()
 	origin, frames := lumaClockOrigin(t)
-	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title", "/movie="+origin,
-		"-splitter.title", "/near="+origin+"#mode=near,every=15s",
-		"-splitter.title", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-splitter.title",
+	n := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.write-timeout", "1m", "-vod", "/movie="+origin,
+		"-vod", "/near="+origin+"#mode=near,every=15s",
+		"-vod", "/packaged="+strings.Replace(origin, ".mp4", ".m3u8", 1), "-vod",
 		"/recorded="+strings.Replace(origin, ".mp4", ".ts", 1))
 	url := "rtsp://" + n.Front.RTSPAddr().String()
-	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.lag", "1m", "-splitter.title",
-		"/movie="+url+"/movie", "-splitter.title", "/near="+url+"/movie#mode=near,every=15s")
+	second := harness.StartNode(t, "-http", "127.0.0.1:0", "-splitter.write-timeout", "1m", "-vod",
+		"/movie="+url+"/movie", "-vod", "/near="+url+"/movie#mode=near,every=15s")
 	again := "rtsp://" + second.Front.RTSPAddr().String() // an edge whose VOD origin is the first edge, over RTSP
 	for path, within := range map[string]float64{"/movie": 1.1, "/near": 16} {
 		for _, transport := range []string{"tcp", "udp"} {

@@ -34,9 +34,9 @@ func TestAVSync(t *testing.T) {
 		"udp://239.30.1.1:5004?pkt_size=1316")
 	one.Start("ffmpeg", "-v", "error", "-re", "-i", file, "-c", "copy", "-f", "hls", filepath.Join(dir, "live.m3u8"))
 	one.Start(harness.Python, "-m", "http.server", "-d", dir, "-b", one.Addr, "9999")
-	one.StartEdge(nil, "-splitter.source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+
-		":9999/live.m3u8#always", "-splitter.push", "/group=udp://239.20.1.1:5004")
-	two.StartEdge(nil, "-splitter.source", "/web=http://"+one.Addr+":8080/group.ts", "-origin",
+	one.StartEdge(nil, "-source", "/group=udp://@239.30.1.1:5004#always,/list=http://"+one.Addr+
+		":9999/live.m3u8#always", "-push", "/group=udp://239.20.1.1:5004")
+	two.StartEdge(nil, "-source", "/web=http://"+one.Addr+":8080/group.ts", "-origin",
 		"rtsp://"+one.Addr+":8554")
 	<-time.After(10 * time.Second)
 	outputs := func(h *harness.Host, path string) []string {

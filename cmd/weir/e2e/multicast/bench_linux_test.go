@@ -29,7 +29,7 @@ func BenchmarkMulticastFirstFrame(b *testing.B) {
 		"-tune", "zerolatency", "-g", "100", "-sc_threshold", "0", "-f", "rtp", "-sdp_file", sdp,
 		"rtp://239.30.2.1:5004?pkt_size=1316")
 	proxytest.WaitFor(b, "the stream is described", func() bool { _, err := os.Stat(sdp); return err == nil })
-	edge.StartEdge(nil, "-splitter.source", "/tv/one="+sdp, "-splitter.multicast", "239.20.0.0/16")
+	edge.StartEdge(nil, "-source", "/tv/one="+sdp, "-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(b, "the edge is up", func() bool { return edge.NodeStates() != "" })
 	if v, _ := joinMulticast(l.Hosts["first"], edge, "/tv/one"); !v.receive() {
 		b.Fatal("no packet received")

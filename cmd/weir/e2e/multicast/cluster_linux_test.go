@@ -22,7 +22,7 @@ func TestOneSenderPerGroup(t *testing.T) {
 	processes := map[*harness.Host]*proxytest.Process{}
 	for _, e := range edges {
 		processes[e] = e.StartEdge(edges[0], "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast",
-			"239.20.0.0/16", "-splitter.push", "/live/clock=udp://239.30.1.1:5004")
+			"239.20.0.0/16", "-push", "/live/clock=udp://239.30.1.1:5004")
 	}
 	for _, e := range edges {
 		e.WaitForNodes("edge1:alive edge2:alive")

@@ -35,7 +35,7 @@ func TestAllOutputsSurviveOutage(t *testing.T) {
 	l.EnableMulticast()
 	edge, origin := l.Hosts["edge"], l.Hosts["origin"].StartOrigin()
 	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.multicast", "239.21.0.0/16",
-		"-splitter.push",
+		"-push",
 		"/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5006#rate=2M,"+
 			"/live/clock=udp://10.77.0.255:5010#broadcast")
 	proxytest.WaitFor(t, "the feed is up", func() bool {

@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest"
 )
 
-// -splitter.push sends a stream in each of its formats, and receivers continue through an outage of the origin.
+// -push sends a stream in each of its formats, and receivers continue through an outage of the origin.
 func TestPush(t *testing.T) {
 	t.Parallel() // mostly idle
 	harness.NeedPlayer(t, "ffmpeg")
@@ -25,7 +25,7 @@ func TestPush(t *testing.T) {
 	l.EnableMulticast()
 	edge := l.Hosts["edge"]
 	origin := l.Hosts["origin"].StartOrigin()
-	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-splitter.push",
+	edge.StartEdge(nil, "-origin", "rtsp://"+l.Hosts["origin"].Addr, "-push",
 		"/live/clock=udp://239.20.1.1:5004,/live/clock=rtp://239.20.1.2:5004#rate=2M,"+
 			"/live/clock=rtp://239.20.1.3:5004#plain,/live/clock=udp://10.77.0.255:5010#broadcast,"+
 			"/live/clock=udp://10.77.0.255:5012")

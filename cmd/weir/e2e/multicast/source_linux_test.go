@@ -48,8 +48,8 @@ func TestMulticastSourceIsJoinedOnce(t *testing.T) {
 	l.Hosts["sender"].StartEncoder("mpegts", "udp://"+group+":5004?pkt_size=1316")
 	a, b, viewer := l.Hosts["one"], l.Hosts["two"], l.Hosts["viewer"]
 	flags := []string{
-		"-splitter.source", "/tv/one=udp://" + l.Hosts["sender"].Addr + "@" + group + ":5004", "-splitter.linger",
-		"1s", "-splitter.groups", "239.30.0.0/16",
+		"-source", "/tv/one=udp://" + l.Hosts["sender"].Addr + "@" + group + ":5004", "-splitter.linger",
+		"1s", "-udpxy", "239.30.0.0/16",
 	}
 	a.StartEdge(nil, flags...)
 	b.StartEdge(a, flags...)

@@ -20,7 +20,7 @@ func TestNVODOverMulticast(t *testing.T) {
 	harness.RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "movie.mp4")
 	origin, edge := l.Hosts["origin"], l.Hosts["edge"]
 	origin.Start("origin", "-addr", origin.Addr+":554", "-http", origin.Addr+":80", "-files", dir)
-	edge.StartEdge(nil, "-splitter.title", "/movie=http://"+origin.Addr+"/movie.mp4#mode=near,every=20s",
+	edge.StartEdge(nil, "-vod", "/movie=http://"+origin.Addr+"/movie.mp4#mode=near,every=20s",
 		"-splitter.multicast", "239.20.0.0/16")
 	proxytest.WaitFor(t, "the asset's metadata", func() bool {
 		code, _, err := edge.Get("http://" + edge.Addr + ":8080/movie/index.m3u8")

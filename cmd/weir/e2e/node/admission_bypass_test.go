@@ -207,8 +207,8 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 		}
 	}
 	only10 := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8")
-	byHeader := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32")
-	byPROXY := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.proxy-protocol", "127.0.0.1/32")
+	byHeader := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-trusted-proxies", "127.0.0.1/32")
+	byPROXY := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-proxy-protocol", "127.0.0.1/32")
 	const proxied = "PROXY TCP4 10.1.2.3 10.0.0.1 4000 80\r\n"
 	f(only10, 403, 403, "")
 	f(only10, 403, 403, "", "X-Forwarded-For: 10.1.2.3")
@@ -226,7 +226,7 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=11.1.2.3")
 	f(byHeader, 403, 403, "", "X-Forwarded-For: 11.1.2.3", "Forwarded: for=10.1.2.3")
 	f(byHeader, 200, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=10.4.5.6")
-	byName := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-front.forwarded", "127.0.0.1/32#forwarded")
+	byName := startSecuredEdge(t, "", "-admission.allow", "10.0.0.0/8", "-trusted-proxies", "127.0.0.1/32#forwarded")
 	f(byName, 403, 403, "", "X-Forwarded-For: 10.1.2.3", "Forwarded: for=11.1.2.3")
 	f(byName, 200, 403, "", "X-Forwarded-For: 11.1.2.3", "Forwarded: for=10.1.2.3")
 	f(byName, 403, 403, "", "X-Forwarded-For: 10.1.2.3")
@@ -235,7 +235,7 @@ func TestForwardedAddressNeedsTrustedProxy(t *testing.T) {
 // A viewer that finds no free slot gets a reason phrase and Retry-After, and can retry on the same connection.
 func TestRejectionNamesReason(t *testing.T) {
 	t.Parallel()
-	g := startSecuredEdge(t, "", "-admission.viewers=1")
+	g := startSecuredEdge(t, "", "-admission.max-viewers=1")
 	c := g.dialRTSP(t)
 	url := "rtsp://" + g.rtsp + "/a/cam"
 	if res := c.Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP); res == nil || res.Code != 200 {

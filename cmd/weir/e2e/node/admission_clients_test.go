@@ -157,7 +157,7 @@ func TestAdmissionHook(t *testing.T) {
 		}
 	}
 	if len(requests) > 0 {
-		t.Errorf("second request to the hook: %s", <-requests)
+		t.Errorf("a segment has caused a request to the hook: %s", <-requests)
 	}
 	if code, _ := g.sendRTSP(t, "DESCRIBE", "rtsp://edge/a/cam?token=please"); code != 200 {
 		t.Errorf("DESCRIBE: %d", code)

@@ -7,6 +7,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -99,14 +100,19 @@ func TestPlaybackPermissionRejectsGrowingFile(t *testing.T) {
 	}
 }
 
-// By default, a JWT without a path claim grants every path. The edge warns of that, and flags can forbid it.
+// A JWT without a path claim grants every path unless it has another audience. The edge warns of that, and a flag can
+// forbid it.
 func TestJWTWithoutPathClaim(t *testing.T) {
 	t.Parallel()
 	f := func(opens bool, output []string, flags ...string) {
 		t.Helper()
 		g := startSecuredEdge(t, "",
 			append(flags, "-admission.jwt", "DIR/jwt.pem", "-admission.jwt-algorithms", "RS256")...)
-		if got := g.isAllowed(t, g.token(t, "aud", "here"), "http:/a/movie.mp4"); got != opens {
+		token := g.token(t, "sub", "ann")
+		if slices.Contains(flags, "-admission.jwt-audience") {
+			token = g.token(t, "aud", "here")
+		}
+		if got := g.isAllowed(t, token, "http:/a/movie.mp4"); got != opens {
 			t.Errorf("%q: a token without a path opens one: %v", flags, got)
 		}
 		if !g.isAllowed(t, g.jwt(t, jwt.SigningMethodRS256, g.rsa,
@@ -129,8 +135,8 @@ func TestJWTWithoutPathClaim(t *testing.T) {
 			}
 		}
 	}
-	f(true, []string{"-admission.jwt-paths", "-admission.jwt-audience"})
-	f(false, []string{"-admission.jwt-audience"}, "-admission.jwt-paths", "required")
+	f(true, []string{"-admission.jwt-paths"})
+	f(false, nil, "-admission.jwt-paths", "required")
 	f(true, []string{"-admission.jwt-paths"}, "-admission.jwt-audience", "here")
 	f(false, nil, "-admission.jwt-paths", "required", "-admission.jwt-audience", "here")
 }

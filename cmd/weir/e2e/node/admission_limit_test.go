@@ -18,8 +18,8 @@ func TestViewerLimitIsExact(t *testing.T) {
 	t.Parallel()
 	const slots = 100
 	// no timeouts on a slow machine
-	g := startSecuredEdge(t, "", "-admission.viewers", fmt.Sprint(slots), "-front.idle", "1h",
-		"-front.first-byte", "1h")
+	g := startSecuredEdge(t, "", "-admission.max-viewers", fmt.Sprint(slots), "-idle-timeout", "1h",
+		"-request-timeout", "1h")
 	url := g.waitForStream(t)
 	for _, viewers := range []int64{1000, 200} {
 		var in, out atomic.Int64
@@ -61,7 +61,7 @@ func TestViewerLimitIsExact(t *testing.T) {
 
 func TestIdleViewerFreesSlot(t *testing.T) {
 	t.Parallel()
-	g := startSecuredEdge(t, "", "-admission.viewers=1", "-front.idle", "1s")
+	g := startSecuredEdge(t, "", "-admission.max-viewers=1", "-idle-timeout", "1s")
 	url := g.waitForStream(t)
 	proxytest.WaitFor(t, "a slot", func() bool { // on a slow machine, the 1 s idle timeout may hit the SETUP too
 		res := g.dialRTSP(t).Try("SETUP", url+"/trackID=0", "Transport", proxytest.OverTCP)

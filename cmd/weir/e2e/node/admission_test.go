@@ -90,8 +90,8 @@ func startSecuredEdge(t testing.TB, users string, flags ...string) *securedEdge 
 	files := httptest.NewServer(&g.upstream)
 	t.Cleanup(files.Close)
 	args := []string{"-rtsp", "127.0.0.1:0", "-http", "127.0.0.1:0", "-admin", "127.0.0.1:0", "-splitter.udp",
-		"127.0.0.1:0", "-drain.notice", "0s", "-splitter.lag", "1m",
-		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-front.first-byte", "10m", // no timeouts on a slow machine
+		"127.0.0.1:0", "-drain.delay", "0s", "-splitter.write-timeout", "1m",
+		"-splitter.timeout", "1m", "-origin.timeout", "1m", "-request-timeout", "10m", // no timeouts on a slow machine
 		"-origin", origin.URL(), "-origin", files.URL}
 	for _, f := range flags {
 		args = append(args, strings.ReplaceAll(f, "DIR", dir))

@@ -46,7 +46,9 @@ http {
 func startSegmentOrigin(t *testing.T) (string, *atomic.Int64) {
 	var requests atomic.Int64
 	origin := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		requests.Add(1)
+		if !harness.IsCheck(r) {
+			requests.Add(1)
+		}
 		w.Header().Set("Cache-Control", "public, max-age=600")
 		if strings.HasSuffix(r.URL.Path, ".m3u8") {
 			io.WriteString(w, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXTINF:2,\nseg1.m4s\n#EXT-X-ENDLIST\n")

@@ -191,11 +191,12 @@ func TestCacheControl(t *testing.T) {
 	}
 	check(c, "no credentials", "/open/seg1.ts", public)
 	check(c, "no credentials", "/open/missing.ts", "max-age=1")
-	check(c, "lower tier", file, public, append(password, "Via", "1.1 cdn, 1.1 weir-a")...)
+	check(c, "lower tier", file, private, append(password, "Via", "1.1 cdn, 1.1 weir-a")...)
 	check(c, "CDN below a lower tier", file, private, append(password, "Via", "1.1 weir-a, 1.1 cdn")...)
 	check(c, "CDN without Via", file, private, append(password, "Via", "1.1 weir-a", "CDN-Loop", "cdn")...)
-	if res, _ := c.do("GET", file, append(password, "Via", "1.1 weir-a")...); res.Header.Get("Vary") != "Authorization" {
-		t.Errorf("a response for a lower tier has Vary %q", res.Header["Vary"])
+	res, _ := c.do("GET", file, append(password, "Via", "1.1 weir-a")...)
+	if res.Header.Get("Vary") != "Authorization" || res.Header.Get("Weir-Cache-Control") != public {
+		t.Errorf("a response for a lower tier has %v", res.Header)
 	}
 
 	relay := startSecuredEdge(t, annsEntry(t), "-mode", "passthrough", "-admission.users", "DIR/users", "-origin",
@@ -206,16 +207,19 @@ func TestCacheControl(t *testing.T) {
 	check(c, "address", "/open/seg1.ts", private)
 }
 
-// A lower tier that logs in fetches a protected file once, for all its viewers.
+// A lower tier that logs in fetches a protected file once, for all its viewers. Lower tiers are upgraded first.
 func TestLowerTierCachesProtectedFile(t *testing.T) {
 	t.Parallel()
 	check := func(t *testing.T, program string) {
-		upper := startSecuredEdge(t, annsEntry(t), "-admission.users", "DIR/users", "-origin",
-			publicOrigin(t).URL+"#path=/files/")
-		addr := proxytest.ClosedAddr(t)
-		proxytest.Start(t, harness.WeirCache(cmp.Or(program, harness.Binary(t)), "http://ann:secret@"+upper.http)(addr))
-		proxytest.WaitFor(t, "the lower tier", func() bool { return harness.Connect(addr) == nil })
-		c := newCDNClient(t, addr)
+		start := func(program, origin string, flags ...string) (addr string) {
+			addr = proxytest.ClosedAddr(t)
+			proxytest.Start(t, harness.WeirCache(program, origin, flags...)(addr))
+			proxytest.WaitFor(t, "a tier", func() bool { return harness.Connect(addr) == nil })
+			return addr
+		}
+		users := proxytest.File(t, "users", []byte(annsEntry(t)))
+		upper := start(cmp.Or(program, harness.Binary(t)), publicOrigin(t).URL, "-admission.users", users)
+		c := newCDNClient(t, start(harness.Binary(t), "http://ann:secret@"+upper))
 		c.do("GET", "/files/seg1.ts")
 		res, body := c.do("GET", "/files/seg1.ts")
 		status := res.Header["Cache-Status"]
@@ -227,7 +231,7 @@ func TestLowerTierCachesProtectedFile(t *testing.T) {
 		}
 	}
 	t.Run("current", func(t *testing.T) { check(t, "") })
-	t.Run("older", func(t *testing.T) { harness.ForEachReleaseSince(t, 2, check) })
+	t.Run("older", func(t *testing.T) { harness.WithLastRelease(t, check) })
 }
 
 func lastMember(lines []string) string {

@@ -25,25 +25,35 @@ type customBuild struct {
 	dir, host string
 }
 
-// buildGuide saves the guide's Go files, and runs its go commands. It needs no network.
-func buildGuide(t *testing.T) *customBuild {
-	b := &customBuild{t, t.TempDir(), proxytest.Host()}
+func readGuide(t *testing.T) string {
 	page, err := os.ReadFile(harness.RepoPath("docs/guides/custom-mode.md"))
 	proxytest.Must(t, err)
-	for _, m := range regexp.MustCompile("(?s)```go\n// (\\S+)\n(.*?)```").FindAllStringSubmatch(string(page), -1) {
+	return string(page)
+}
+
+// buildGuide builds the guide's Go files.
+func buildGuide(t *testing.T) *customBuild {
+	b := &customBuild{t, t.TempDir(), proxytest.Host()}
+	for _, m := range regexp.MustCompile("(?s)```go\n// (\\S+)\n(.*?)```").FindAllStringSubmatch(readGuide(t), -1) {
 		b.save(m[1], m[2])
 	}
+	b.build()
+	return b
+}
+
+// build runs the guide's go commands. It needs no network.
+func (b *customBuild) build() {
+	t := b.t
 	sums, err := os.ReadFile(harness.RepoPath("go.sum"))
 	proxytest.Must(t, err)
 	b.save("go.sum", string(sums))
-	for _, line := range regexp.MustCompile(`(?m)^go .*`).FindAllString(string(page), -1) {
+	for _, line := range regexp.MustCompile(`(?m)^go .*`).FindAllString(readGuide(t), -1) {
 		cmd := exec.Command("sh", "-c", strings.Replace(line, "../weir", `"$0"`, 1), harness.RepoPath("."))
 		cmd.Dir, cmd.Env = b.dir, append(os.Environ(), "GOPROXY=off", "GOWORK=off")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v\n%s", line, err, out)
 		}
 	}
-	return b
 }
 
 func (b *customBuild) save(name, text string) {
@@ -106,7 +116,20 @@ func TestCustomProgramsBuild(t *testing.T) { buildGuide(t) }
 
 func TestCustomMode(t *testing.T) {
 	harness.Binary(t) // makes the test cache depend on the sources
-	b := buildGuide(t)
+	buildGuide(t).check()
+}
+
+// This is the test of Weir's Go API. testdata/released-mode is the guide's program as it was released, and must never
+// be edited: users have copied it.
+func TestReleasedCustomMode(t *testing.T) {
+	harness.Binary(t) // makes the test cache depend on the sources
+	b := &customBuild{t, t.TempDir(), proxytest.Host()}
+	proxytest.Must(t, os.CopyFS(b.dir, os.DirFS("testdata/released-mode")))
+	b.build()
+	b.check()
+}
+
+func (b *customBuild) check() {
 	b.save("keys", "k1 "+strings.Repeat("ab", 32))
 	b.checkCommands()
 	b.checkEdge()
@@ -154,7 +177,7 @@ func (b *customBuild) checkEdge() {
 	b.openAs("bob", http.StatusOK)
 
 	b.want("./weir upgrade -config weir.yaml", ".")
-	b.awaitAdmin("/config", "clock.interval: 10ms")
+	b.awaitAdmin("/api/v1/config", `"name":"clock.interval","value":"10ms"`)
 	b.openAs("eve", http.StatusOK)
 	b.awaitEventAfterNow(viewer)
 }

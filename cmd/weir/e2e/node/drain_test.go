@@ -21,7 +21,7 @@ func TestDrainStaggersDisconnects(t *testing.T) {
 	addr := proxytest.ClosedAddr(t)
 	edge := proxytest.Start(t,
 		exec.Command(harness.Binary(t), "-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-rtsp", addr,
-			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.notice", "0s", "-drain.timeout", "15s"))
+			"-http", "", "-admin", "127.0.0.1:0", "-splitter.udp", "", "-drain.delay", "0s", "-drain.timeout", "15s"))
 	proxytest.WaitFor(t, "the edge listens", func() bool { return harness.Connect(addr) == nil })
 	var all []*edgetest.Watcher
 	for range 5 {

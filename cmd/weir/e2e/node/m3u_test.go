@@ -96,7 +96,7 @@ func TestChannelListFromProvider(t *testing.T) {
 	})
 
 	for _, path := range []string{
-		"/status.json", "/sources", "/api/v1/streams", "/api/v1/config", "/api/v1/events/recent",
+		"/status.json", "/api/v1/sources", "/api/v1/streams", "/api/v1/config", "/api/v1/events/recent",
 	} {
 		if has(admin+path, "s3cret")() {
 			t.Errorf("%s reveals the password", path)

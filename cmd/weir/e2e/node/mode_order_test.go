@@ -84,7 +84,7 @@ func startOrderedEdge(t *testing.T, modes []string, camera, origin string) order
 		"-source", "/cam=" + camera, "-source", "/other=" + camera, "-passthrough.udp=",
 		"-webrtc", proxytest.ClosedAddr(t), "-timeshift", "/cam=1m", "-timeshift.dir", t.TempDir(),
 		"-timeshift.disk", "100MiB", "-admission.keys", proxytest.File(t, "keys", orderKeys), "-admission.shed-cpu=0",
-		"-admission.ban=0", "-splitter.audio-conversions=0", "-drain.notice=0s",
+		"-admission.ban=0", "-splitter.audio-conversions=0", "-drain.delay=0s",
 	}
 	if e.canPublish() {
 		flags = append(flags, "-publish", "/live/")

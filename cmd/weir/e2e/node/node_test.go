@@ -26,8 +26,8 @@ func TestReadyWithoutOrigin(t *testing.T) {
 			}
 		}
 	}
-	f("-splitter.groups", "239.1.0.0/16")
-	f("-splitter.title", "/movie=http://127.0.0.1:1/movie.mp4")
+	f("-udpxy", "239.1.0.0/16")
+	f("-vod", "/movie=http://127.0.0.1:1/movie.mp4")
 }
 
 // The access log has a line for an RTSP session, with its byte count, and one for a 404. Tokens are not logged.

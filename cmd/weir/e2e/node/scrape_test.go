@@ -31,13 +31,13 @@ func TestSurvivesScrapes(t *testing.T) {
 	camera, host := edgetest.Origin(t, origintest.Options{}), proxytest.Host()
 	var config strings.Builder
 	for i := range sources {
-		fmt.Fprintf(&config, "splitter.source: /cam/%d=%s/live/clock#probe=off\n", i, camera.URL())
+		fmt.Fprintf(&config, "source: /cam/%d=%s/live/clock#probe=off\n", i, camera.URL())
 	}
 	proxytest.Start(t,
 		exec.Command(harness.Binary(t), "-config", proxytest.File(t, "weir.yaml", []byte(config.String())),
 			"-rtsp", host+harness.RTSPPort, "-http", "", "-admin", host+harness.AdminPort, "-splitter.udp", "",
 			"-passthrough.udp", "",
-			"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.lag", "1m", "-origin.timeout", "1m"))
+			"-splitter.linger", "100ms", "-splitter.timeout", "1m", "-splitter.write-timeout", "1m", "-origin.timeout", "1m"))
 	client := &http.Client{Transport: &http.Transport{DisableCompression: true}, Timeout: proxytest.Timeout}
 	defer client.CloseIdleConnections()
 	get := func(path string) error {

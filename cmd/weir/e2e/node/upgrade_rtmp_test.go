@@ -33,7 +33,7 @@ func TestUpgradeWithRTMP(t *testing.T) {
 	addr := r.host + harness.RTMPPort
 	cmd := exec.Command("sh", "-c", `exec "$0" "$@" >log 2>&1`, harness.Binary(t),
 		"-origin", edgetest.Origin(t, origintest.Options{}).URL(), "-mode", "splitter", "-http", "", "-splitter.udp", "",
-		"-rtsp", r.host+harness.RTSPPort, "-admin", r.host+harness.AdminPort, "-rtmp", addr, "-splitter.lag", "1m",
+		"-rtsp", r.host+harness.RTSPPort, "-admin", r.host+harness.AdminPort, "-rtmp", addr, "-splitter.write-timeout", "1m",
 		"-request-timeout", "1m", "-splitter.timeout", "1m",
 		"-push", "/live/clock=rtmp://"+server.Front.Addr("rtmp").String()+"/in/a")
 	cmd.Dir = t.TempDir()

@@ -44,7 +44,7 @@ func newStateTestbed(t *testing.T, binary string, more ...string) *stateTestbed 
 	}))
 	t.Cleanup(provider.Close)
 	more = append(more, "-source-file", "sources", "-m3u", "/tv="+provider.URL, "-origin.health-interval", "0",
-		"-splitter.lag", "1m", "-admission.shed-cpu", "0")
+		"-splitter.write-timeout", "1m", "-admission.shed-cpu", "0")
 	r.upgradeTestbed = newUpgradeTestbedOf(t, binary, more...)
 	r.api = harness.AdminClient{T: t, Host: r.host}
 	r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+harness.LivePath+`"}`)
@@ -245,41 +245,9 @@ func TestKicksAndBansReachOlderProcesses(t *testing.T) {
 }
 
 func TestUpgradeFromRelease(t *testing.T) {
-	harness.ForEachReleaseSince(t, 4, func(t *testing.T, older string) {
+	harness.WithLastRelease(t, func(t *testing.T, older string) {
 		upgradeCarriesState(t, newStateTestbed(t, older))
 	})
-}
-
-// This release accepts changes until the new process serves, passes no channels, and cannot disconnect its publishers.
-func TestUpgradeFromReleaseWithoutFreeze(t *testing.T) {
-	t.Parallel()
-	r := newStateTestbed(t, harness.NeedRelease(t, 3))
-	edgetest.Publish(t, r.url("/pushed/a"), 'a')
-	encoder := edgetest.Publish(t, r.url("/pushed/b"), 'b')
-	viewer := r.watch("tcp")
-	r.install(harness.Binary(t))
-	r.isListDown.Store(true)
-	if out, err := r.upgrade(); err == nil || !strings.Contains(out, "the channels of -m3u /tv would be lost") {
-		t.Fatalf("upgrade while the list fails: %v, %s", err, out)
-	}
-	r.isListDown.Store(false)
-	var settings []string
-	r.upgradeWhile(func() {
-		r.api.Do("PUT", "/sources/late", `{"url": "rtsp://127.0.0.1:1/"}`)
-		r.api.Do("PUT", "/bans/192.0.2.3", "")
-		r.api.Do("DELETE", "/bans/192.0.2.1", "")
-		settings = r.settings()
-	})
-	r.wantSame("settings", r.settings(), settings)
-
-	r.api.Do("DELETE", "/publishers/"+r.idOf("/publishers?path=/pushed/a"), "")
-	r.upgradeWhile(func() {})
-	r.wantSame("settings", r.settings(), settings)
-	edgetest.WaitForMark(t, 'b', edgetest.Watch(t, r.url("/pushed/b"), "tcp"))
-	r.wantSame("publishers", r.api.List("/publishers", "path"), []string{"/pushed/b"})
-	r.api.Do("PUT", "/bans/"+encoder.Conn.LocalAddr().(*net.TCPAddr).IP.String(), "")
-	proxytest.WaitFor(t, "the ban", func() bool { return len(r.api.List("/publishers", "path")) == 0 })
-	r.leave(viewer)
 }
 
 // publishSlowly starts an encoder that sends 10 video packets per second.
@@ -362,7 +330,7 @@ func TestUpgradeCarriesUnsavedState(t *testing.T) {
 
 // What a release had only in memory is saved after an upgrade, and the next process inherits the lock.
 func TestUpgradeSavesInheritedState(t *testing.T) {
-	harness.ForEachReleaseSince(t, 4, func(t *testing.T, older string) {
+	harness.WithLastRelease(t, func(t *testing.T, older string) {
 		r := &stateTestbed{upgradeTestbed: newUpgradeTestbedOf(t, older)}
 		r.api = harness.AdminClient{T: t, Host: r.host}
 		r.api.Do("PUT", "/sources/door", `{"url": "`+r.camera.URL()+harness.LivePath+`"}`)

@@ -300,7 +300,8 @@ func TestUpgrade(t *testing.T) {
 	}
 	r.stopAtCleanup(pid)
 	proxytest.WaitFor(t, "the new configuration", func() bool {
-		is, _ := harness.ResponseContains("http://"+r.host+harness.AdminPort+"/config", "200", "splitter.linger: 11s")
+		is, _ := harness.ResponseContains("http://"+r.host+harness.AdminPort+"/api/v1/config", "200",
+			`"name":"splitter.linger","value":"11s"`)
 		return is
 	})
 	newcomers.waitFor(t, "new viewers at the new process", 5)

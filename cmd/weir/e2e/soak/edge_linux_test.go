@@ -104,8 +104,8 @@ func (e *edge) configure() {
 		"webrtc.address": e.host, "splitter.udp": "", "passthrough.udp": "", "log.format": "json",
 		"drain.delay": "1s", "drain.timeout": "3s", "splitter.failback": failback.String(),
 		"admission.shed-cpu": 0, "admission.shed-memory": 0, "admission.max-viewers": 5000 + e.reloads,
-		"splitter.decoder": "", // the frames cannot be decoded
-		"admission.keys":   filepath.Join(b.dir, "url.keys"), "source-file": e.file("sources"),
+		"ffmpeg":         "", // the frames cannot be decoded
+		"admission.keys": filepath.Join(b.dir, "url.keys"), "source-file": e.file("sources"),
 	}
 	if len(b.edges) > 1 {
 		var seeds []string

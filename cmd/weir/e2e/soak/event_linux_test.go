@@ -134,7 +134,7 @@ func (b *testbed) apply(s step) {
 	case reload:
 		e.reloads++
 		e.configure()
-		e.do(http.MethodPost, "/config/reload", "")
+		e.do(http.MethodPost, "/api/v1/config/reload", "")
 	case api:
 		b.changeState(e)
 	case upgrade:

@@ -228,7 +228,9 @@ func (o *hlsOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprintf(w, "#EXTINF:%d,\n%d.ts\n", segment/time.Second, n)
 		}
 	default:
-		o.count(e.stream, r.URL.Path)
+		if r.Header.Get("Range") != "bytes=0-0" { // otherwise it is the check of a viewer
+			o.count(e.stream, r.URL.Path)
+		}
 		w.Header().Set("Content-Type", "video/mp2t")
 		w.Header().Set("Cache-Control", "max-age=60")
 		http.ServeContent(w, r, "", o.bed.began, bytes.NewReader(e.segment(atoi(strings.TrimSuffix(name, ".ts")))))

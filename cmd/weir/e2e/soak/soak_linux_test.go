@@ -201,6 +201,9 @@ func (b *testbed) upEdge(from int) *edge {
 	return b.edges[from%len(b.edges)]
 }
 
+// checkLength is the longest session with which an edge asks an origin about a viewer.
+const checkLength = time.Second
+
 // sample runs between events, when each source should have one session at most, and each push exactly one.
 func (b *testbed) sample() {
 	for _, e := range b.edges {
@@ -210,6 +213,9 @@ func (b *testbed) sample() {
 		at := viewer{stream: s, kind: server}
 		for _, e := range s.encoders {
 			isShared := s.members == nil && e.kind != relayed
+			if isShared && e.sessions.Load() > 1 {
+				b.sleepUntil(b.now() + checkLength) // the second may be the check of a viewer
+			}
 			if n := e.sessions.Load(); isShared && n > 1 {
 				b.record(finding{viewer: at, what: pulls, count: int(n), detail: "sessions at the source"})
 			}

@@ -101,20 +101,47 @@ func (c *FlagConfig) WarnIgnored(log *zap.Logger) {
 var serviceLink = regexp.MustCompile(
 	`^\w+_(SERVICE_(HOST|PORT\w*)=|PORT_\d+_(TCP|UDP|SCTP)\w*=|PORT=(tcp|udp|sctp)://)`)
 
-// UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips those that Kubernetes sets for
-// Services with names such as weir or weir-admin.
+// UnknownEnvVars returns the WEIR_ variables in environ that match no flag. It skips empty ones, those that the
+// configuration file refers to, and those that Kubernetes sets for Services with names such as weir or weir-admin.
 func (c *FlagConfig) UnknownEnvVars(environ []string) (names []string) {
-	known := map[string]bool{}
-	for _, name := range flagNames(c.Flags) {
-		known[envName(name)] = true
-	}
+	known := slices.Concat(c.envNames(), c.variables)
 	for _, e := range environ {
-		name, _, _ := strings.Cut(e, "=")
-		if strings.HasPrefix(name, "WEIR_") && !known[name] && !serviceLink.MatchString(e) {
+		name, value, _ := strings.Cut(e, "=")
+		isSet := strings.HasPrefix(name, "WEIR_") && value != ""
+		if isSet && !slices.Contains(known, name) && !serviceLink.MatchString(e) {
 			names = append(names, name)
 		}
 	}
 	return names
+}
+
+func (c *FlagConfig) envNames() (names []string) {
+	for _, name := range flagNames(c.Flags) {
+		names = append(names, envName(name))
+	}
+	return names
+}
+
+// accessVariable matches the variables of the flags that protect an edge. No other command has such a flag of its own.
+var accessVariable = regexp.MustCompile(`^WEIR_(ADMISSION_|ADMIN_|TLS_|RULE)`)
+
+// ValidateEnv rejects the unknown variables in environ that are renamed, or may be meant to protect the edge.
+func (c *FlagConfig) ValidateEnv(environ []string) error {
+	errs := []error{c.RejectRenamedEnv(environ)}
+	for _, name := range c.UnknownEnvVars(environ) {
+		if findRenamed(name) != "" {
+			continue
+		}
+		if strings.HasPrefix(name, "WEIR_FRONT_") {
+			errs = append(errs, fmt.Errorf("the environment variable %s matches no flag; CHANGELOG.md lists the "+
+				"flags that have been renamed", name))
+		}
+		if accessVariable.MatchString(name) {
+			errs = append(errs, fmt.Errorf("the environment variable %s matches no flag; correct or unset it%s", name,
+				DidYouMean(Suggest(name, c.envNames()))))
+		}
+	}
+	return errors.Join(errs...)
 }
 
 // Subset returns a flag set with only the named flags. A command that accepts all of an edge's flags uses it to list
@@ -163,10 +190,8 @@ func (c *FlagConfig) overriddenBy(name string) string {
 	if slices.Contains(c.onCommandLine, name) {
 		return commandLine
 	}
-	for _, spelling := range slices.Backward(spellings(name)) {
-		if os.Getenv(envName(spelling)) != "" {
-			return envName(spelling)
-		}
+	if os.Getenv(envName(name)) != "" {
+		return envName(name)
 	}
 	return ""
 }
@@ -185,7 +210,7 @@ func (c *FlagConfig) Hidden() (warnings []string) {
 			by = "the " + by
 		}
 		warnings = append(warnings, fmt.Sprintf("%s, line %d: %s has no effect, because %s sets it",
-			c.Flags.Lookup("config").Value, s.Values[0].Line, preferredName(s.Name), by))
+			c.Flags.Lookup("config").Value, s.Values[0].Line, s.Name, by))
 	}
 	return warnings
 }

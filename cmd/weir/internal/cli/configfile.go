@@ -9,7 +9,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/peterbourgon/ff/v3/ffyaml"
+	"go.yaml.in/yaml/v3"
 
 	"weir/proxy/sys/textfile"
 )
@@ -17,8 +17,8 @@ import (
 // CommaListFlags are the flags whose single value is a comma-separated list, so a YAML list must be joined for them.
 // Repeatable flags are not listed here.
 var CommaListFlags = []string{
-	"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "splitter.groups",
-	"splitter.window", "tls.acme",
+	"admission.class", "admission.jwt-algorithms", "cache.ignore-query", "mode", "origin.failover", "tls.acme",
+	"udpxy", "vod.rtsp-buffer",
 }
 
 // keyPattern matches the names of flags and environment variables.
@@ -26,10 +26,11 @@ var keyPattern = regexp.MustCompile(`^[\w.-]+$`)
 
 // A parsedConfigFile holds the settings of the configuration file, the parts of it that have no effect, and its errors.
 type parsedConfigFile struct {
-	Schemas  map[string]*YAMLFlagSchema // by flag name: the flags that have a structured form; set before parsing
-	Settings []*ConfigEntry
-	Ignored  []string // descriptions of the parts that have no effect
-	Errors   []ConfigLineError
+	Schemas   map[string]*YAMLFlagSchema // by flag name: the flags that have a structured form; set before parsing
+	Settings  []*ConfigEntry
+	Ignored   []string // descriptions of the parts that have no effect
+	Errors    []ConfigLineError
+	variables []string // the environment variables that the file refers to
 	envVarExpander
 }
 
@@ -95,14 +96,10 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 	if n := textfile.FirstInvalidLine(text); n > 0 {
 		return fmt.Errorf("line %d is not valid UTF-8: save the file as UTF-8", n)
 	}
-	names := map[string]string{} // a key may also be an alias, or spelled like an environment variable
-	fs.VisitAll(func(f *flag.Flag) {
-		for _, name := range spellings(f.Name) {
-			names[name], names[envName(name)] = f.Name, f.Name
-		}
-	})
-	reader := &yamlFlattener{aliases: names, schemas: p.Schemas, expander: &p.envVarExpander}
-	settings, more, err := reader.readSettings(text)
+	names := map[string]string{} // a key may also be spelled like an environment variable
+	fs.VisitAll(func(f *flag.Flag) { names[f.Name], names[envName(f.Name)] = f.Name, f.Name })
+	reader := &yamlFlattener{flags: names, schemas: p.Schemas, expander: &p.envVarExpander}
+	settings, laterLine, err := reader.readSettings(text)
 	if err == nil && !isShared {
 		err = foreignFileError(fs, settings)
 	}
@@ -111,8 +108,11 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 	}
 	p.Settings = settings
 	mode := p.takeExpandKey()
-	if more {
-		p.Ignored = append(p.Ignored, "only the first YAML document is read")
+	if laterLine > 0 && !isShared {
+		p.Errors = append(p.Errors, ConfigLineError{Line: laterLine, Err: errSecondDocument})
+	}
+	for _, m := range referencePattern.FindAllSubmatch(commentLine.ReplaceAll(text, nil), -1) {
+		p.variables = append(p.variables, string(m[2]))
 	}
 	given := setFlags(fs)
 	for _, s := range p.Settings {
@@ -125,10 +125,10 @@ func (p *parsedConfigFile) read(fs *flag.FlagSet, text []byte, isShared bool) er
 		}
 		if s.selectValues(f) {
 			p.Ignored = append(p.Ignored, fmt.Sprintf("%s takes one value: using line %d and ignoring earlier ones",
-				preferredName(s.Name), s.Values[0].Line))
+				s.Name, s.Values[0].Line))
 		}
 		if !slices.Contains(given, s.Name) {
-			p.expandValues(s, mode)
+			p.expandValues(f, s, mode)
 			p.apply(fs, s)
 		}
 	}
@@ -148,7 +148,7 @@ func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 	recorded := map[string]bool{}
 	for _, v := range s.Values {
 		for _, e := range v.errs {
-			e.Err = fmt.Errorf("%s: %w", preferredName(s.Name), e.Err)
+			e.Err = fmt.Errorf("%s: %w", s.Name, e.Err)
 			if !recorded[e.Error()] {
 				recorded[e.Error()] = true
 				p.Errors = append(p.Errors, e)
@@ -160,7 +160,7 @@ func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 		if v.isPlain {
 			v.Text = onOffWord(s.Name, v.Text)
 		}
-		if err := v.apply(func(text string) error { return fs.Set(s.Name, text) }); err != nil {
+		if err := v.apply(func(text string) error { return setFlag(fs, fs.Lookup(s.Name), text) }); err != nil {
 			err = errors.New(p.Conceal(invalidValue(fs.Lookup(s.Name), v.Text, err).Error()))
 			p.Errors = append(p.Errors, ConfigLineError{v.Line, s.Name, err})
 		}
@@ -171,7 +171,7 @@ func (p *parsedConfigFile) apply(fs *flag.FlagSet, s *ConfigEntry) {
 type envExpansionMode int
 
 const (
-	expandUnset envExpansionMode = iota // like expandOff, but with a warning about what looks like a reference
+	expandUnset envExpansionMode = iota // like expandOff, but what looks like a reference is a warning or an error
 	expandOff
 	expandOn
 )
@@ -195,7 +195,7 @@ func (p *parsedConfigFile) takeExpandKey() envExpansionMode {
 }
 
 // expandValues replaces the references in those plain values of s that may have any.
-func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode envExpansionMode) {
+func (p *parsedConfigFile) expandValues(f *flag.Flag, s *ConfigEntry, mode envExpansionMode) {
 	schema := p.Schemas[s.Name]
 	for i := range s.Values {
 		switch v := &s.Values[i]; {
@@ -205,12 +205,19 @@ func (p *parsedConfigFile) expandValues(s *ConfigEntry, mode envExpansionMode) {
 			if v.Text, s.isExpanded = text, true; err != nil {
 				v.errs = []ConfigLineError{{Line: v.Line, Err: err}}
 			}
-		case mode == expandUnset && referencePattern.MatchString(v.Text):
-			p.Ignored = append(p.Ignored, fmt.Sprintf(`line %d: ${...} is taken literally; `+
-				`add "expand: true" to replace it, or "expand: false" to keep it`, v.Line))
+		case mode == expandUnset && (referencePattern.MatchString(v.Text) || wholeReference.MatchString(v.Text)):
+			literal := ConfigLineError{Line: v.Line, Err: errLiteralReference}
+			if holdsSecret(f, v.Text) {
+				v.errs = []ConfigLineError{literal}
+			} else {
+				p.Ignored = append(p.Ignored, literal.Error())
+			}
 		}
 	}
 }
+
+var errLiteralReference = errors.New(
+	`${...} is taken literally; add "expand: true" to replace it, or "expand: false" to keep it`)
 
 // IsSecret reports whether a flag's value comes from references, and the flag cannot show it without them.
 func (p *parsedConfigFile) IsSecret(flag string) bool {
@@ -264,25 +271,26 @@ func (e *ConfigEntry) selectValues(f *flag.Flag) (hasIgnored bool) {
 // unknownKey returns the error for a key that matches no flag. A key that does not look like a name, or is nested under
 // a flag, is not printed: it may be a misplaced value that holds a secret.
 func (p *parsedConfigFile) unknownKey(fs *flag.FlagSet, key string) error {
-	if parent, _, hasPaths := strings.Cut(key, "./"); hasPaths && Lookup(fs, parent) == nil {
+	if name := findRenamed(key); name != "" {
+		return renamedError(name)
+	}
+	if parent, _, hasPaths := strings.Cut(key, "./"); hasPaths && fs.Lookup(parent) == nil {
 		key = parent
 	}
 	isName := keyPattern.MatchString(key)
 	suggestions := Suggest(key, append(flagNames(fs), expandKey))
-	for flag, s := range p.Schemas {
-		for _, name := range spellings(flag) {
-			rest, isNested := strings.CutPrefix(key, name+".")
-			_, err := s.field(rest)
-			isMisspelledFlag := isName && err != nil && (len(suggestions) > 0 || s.Path == NoPath)
-			if isNested && !isMisspelledFlag {
-				return s.shapeError(name)
-			}
+	for name, s := range p.Schemas {
+		rest, isNested := strings.CutPrefix(key, name+".")
+		_, err := s.field(rest)
+		isMisspelledFlag := isName && err != nil && (len(suggestions) > 0 || s.Path == NoPath)
+		if isNested && !isMisspelledFlag {
+			return s.shapeError(name)
 		}
 	}
 	for _, name := range slices.Backward(flagNames(fs)) {
 		// A flag without a dot may have nested keys: -admin is a flag, and also the section of -admin.token.
 		if strings.HasPrefix(key, name+".") && (!isName || strings.Contains(name, ".")) {
-			placeholder, _ := flag.UnquoteUsage(Lookup(fs, name))
+			placeholder, _ := flag.UnquoteUsage(fs.Lookup(name))
 			return fmt.Errorf("%s cannot have nested keys; write it as %[1]s: %s", name, placeholder)
 		}
 	}
@@ -322,20 +330,23 @@ func (v yamlValue) apply(set func(string) error) error {
 	if err == nil || !v.isPlain {
 		return err
 	}
-	if typed := parseYAMLScalar(v.Text); typed != v.Text && set(typed) == nil {
+	if typed := parseYAMLScalar(trimLeadingZeros(v.Text)); typed != v.Text && set(typed) == nil {
 		return nil
 	}
 	return err
 }
 
 // parseYAMLScalar returns the value of an unquoted scalar according to YAML 1.1.
-func parseYAMLScalar(word string) (value string) {
-	err := ffyaml.Parser(strings.NewReader("word: "+word), func(_, v string) error {
-		value = v
-		return nil
-	})
-	if err != nil {
+func parseYAMLScalar(word string) string {
+	var isOn bool
+	var value any
+	switch {
+	case yaml.Unmarshal([]byte(word), &value) != nil:
 		return word
+	case value == nil:
+		return ""
+	case yaml.Unmarshal([]byte(word), &isOn) == nil: // the library takes yes and off only for a bool
+		return strconv.FormatBool(isOn)
 	}
-	return value
+	return fmt.Sprint(value)
 }

@@ -3,6 +3,7 @@ package cli
 import (
 	"cmp"
 	"errors"
+	"flag"
 	"fmt"
 	"maps"
 	"net/url"
@@ -24,12 +25,24 @@ var (
 	referencePattern = regexp.MustCompile(`\$\{(?:file:([^}]+)|([A-Za-z_]\w*)(:-[^}]*)?)\}`)
 	// expansionPattern also matches the escape $${, and a ${ that starts no reference.
 	expansionPattern = regexp.MustCompile(`\$\$\{|` + referencePattern.String() + `|\$\{`)
+	// wholeReference matches a reference in the place of a whole secret, unlike a password that contains one by chance.
+	// It also matches the forms of other programs, such as ${NAME:?message}.
+	wholeReference = regexp.MustCompile(`(^|[=:])\$\{[A-Za-z_][^}]*\}($|[@&,#\s])`)
+	commentLine    = regexp.MustCompile(`(?m)^\s*#.*`)
 	// referenceInAuthority matches a source or an origin with a reference in its credentials or its host. Taken
 	// literally, that is not a URL.
 	referenceInAuthority = regexp.MustCompile(`^(/[^=]*=)?(rtsp|http)s?://[^/?#\s]*\$\{`)
 	// restOfUserinfo matches the text that follows a reference in the credentials of a URL.
 	restOfUserinfo = regexp.MustCompile(`^[^/?#\s]*@`)
 )
+
+// holdsSecret reports whether a value of f has a secret that the edge demands of others, or shares with them. A wrong
+// password for an origin only fails, but these would work with a text that can be guessed.
+func holdsSecret(f *flag.Flag, value string) bool {
+	placeholder, _ := flag.UnquoteUsage(f)
+	isSecretFlag := placeholder == "secret" || f.Name == "srt.passphrase" || f.Name == "webrtc.ice-server"
+	return isSecretFlag || strings.Contains(value, "passphrase=${")
+}
 
 // An envVarExpander replaces the references in configuration values, and remembers what it has put in their place.
 type envVarExpander struct {

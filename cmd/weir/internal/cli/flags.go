@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -27,7 +28,7 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 			break
 		}
 		name, value, given := strings.Cut(strings.TrimPrefix(arg[1:], "-"), "=")
-		f := Lookup(fs, name)
+		f := fs.Lookup(name)
 		if f == nil && (name == "h" || name == "help") {
 			return nil, HelpFlagError{HelpTopic(args)}
 		}
@@ -43,12 +44,37 @@ func ParseArgs(fs *flag.FlagSet, args []string) (rest []string, err error) {
 		case !given:
 			errs = append(errs, fmt.Errorf("-%s: missing value", name))
 		default:
-			if err := fs.Set(f.Name, value); err != nil {
+			if err := setUnexpanded(fs, f, value); err != nil {
 				errs = append(errs, invalidValue(f, value, err))
 			}
 		}
 	}
 	return args, errors.Join(errs...)
+}
+
+// leadingZeros matches the start of a number that package flag and YAML would read as octal.
+var leadingZeros = regexp.MustCompile(`^([+-]?)(?:0_*)+(\d)`)
+
+func trimLeadingZeros(number string) string { return leadingZeros.ReplaceAllString(number, "$1$2") }
+
+// setFlag is like fs.Set, but reads 0100 as 100.
+func setFlag(fs *flag.FlagSet, f *flag.Flag, value string) error {
+	if v, ok := f.Value.(flag.Getter); ok {
+		switch v.Get().(type) {
+		case int, int64, uint, uint64:
+			value = trimLeadingZeros(value)
+		}
+	}
+	return fs.Set(f.Name, value)
+}
+
+// setUnexpanded sets a flag from the command line or the environment, which have no references.
+func setUnexpanded(fs *flag.FlagSet, f *flag.Flag, value string) error {
+	if holdsSecret(f, value) && wholeReference.MatchString(value) {
+		return errors.New("the secret would be the text ${...} itself, because only the -config file has references; " +
+			"pass the value, or set it in that file with \"expand: true\"")
+	}
+	return setFlag(fs, f, value)
 }
 
 // HelpTopic returns the topic in the arguments that follow -h, or "".
@@ -68,7 +94,7 @@ func IsBoolFlag(f *flag.Flag) bool {
 // invalidValue returns an error that describes a valid value of f. It quotes the value only if it is a number, because
 // any other may be a secret.
 func invalidValue(f *flag.Flag, value string, err error) error {
-	name := preferredName(f.Name)
+	name := f.Name
 	_, notNumber := strconv.ParseFloat(value, 64)
 	if v, ok := f.Value.(flag.Getter); ok {
 		switch v.Get().(type) {
@@ -89,6 +115,9 @@ func invalidValue(f *flag.Flag, value string, err error) error {
 }
 
 func unknownFlag(fs *flag.FlagSet, name string) error {
+	if slices.Contains(renamedFlags, name) {
+		return renamedError("-" + name)
+	}
 	suggestions := Suggest(name, flagNames(fs))
 	for i, n := range suggestions {
 		suggestions[i] = "-" + n
@@ -96,9 +125,9 @@ func unknownFlag(fs *flag.FlagSet, name string) error {
 	return fmt.Errorf("unknown flag -%s%s", name, DidYouMean(suggestions))
 }
 
-// flagNames returns the names and aliases of all flags in fs.
+// flagNames returns the names of all flags in fs.
 func flagNames(fs *flag.FlagSet) (all []string) {
-	fs.VisitAll(func(f *flag.Flag) { all = append(all, spellings(f.Name)...) })
+	fs.VisitAll(func(f *flag.Flag) { all = append(all, f.Name) })
 	return all
 }
 
@@ -155,21 +184,17 @@ func editDistance(a, b string) int {
 	return row[len(b)]
 }
 
-// readEnv reads environment variables into the flags that are not set yet. Empty variables count as unset. A flag with
-// an alias has a variable for each name. If both are set, a repeatable flag gets both values, and any other flag uses
-// the variable of its original name.
+// readEnv reads environment variables into the flags that are not set yet. Empty variables count as unset.
 func readEnv(fs *flag.FlagSet) error {
 	var errs []error
 	given := setFlags(fs)
 	fs.VisitAll(func(f *flag.Flag) {
-		for _, name := range spellings(f.Name) {
-			value := os.Getenv(envName(name))
-			if value == "" || isArgument(f) || slices.Contains(given, f.Name) {
-				continue
-			}
-			if err := fs.Set(f.Name, value); err != nil {
-				errs = append(errs, fmt.Errorf("%s: %w", envName(name), invalidValue(f, value, err)))
-			}
+		value := os.Getenv(envName(f.Name))
+		if value == "" || isArgument(f) || slices.Contains(given, f.Name) {
+			return
+		}
+		if err := setUnexpanded(fs, f, value); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", envName(f.Name), invalidValue(f, value, err)))
 		}
 	})
 	return errors.Join(errs...)

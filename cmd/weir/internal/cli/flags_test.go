@@ -7,7 +7,7 @@ import (
 
 func TestSuggest(t *testing.T) {
 	known := []string{
-		"origin", "origin.check", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout",
+		"origin", "origin.health-interval", "cache.dir", "cache.disk", "cache.timeout", "origin.timeout", "splitter.timeout",
 		"front.timeout",
 	}
 	f := func(word string, want ...string) {

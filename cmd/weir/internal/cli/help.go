@@ -18,10 +18,9 @@ type CommandHelp struct {
 
 // FlagHelp describes one flag.
 type FlagHelp struct {
-	Name     string // without the leading hyphen; the alias if the flag has one
-	Released string // the flag's name in its flag set
-	Value    string // placeholder for the value; empty for a boolean flag
-	Text     string
+	Name  string // without the leading hyphen
+	Value string // placeholder for the value; empty for a boolean flag
+	Text  string
 }
 
 // HelpRequestError is the error that a command returns for -h, so that main prints its help.
@@ -43,9 +42,8 @@ func NewCommandHelp(fs *flag.FlagSet, synopsis, text string) CommandHelp {
 		if !slices.Contains([]string{"", "0", "0s", "false"}, f.DefValue) {
 			text += ". Default: " + f.DefValue
 		}
-		m.Options = append(m.Options, FlagHelp{spellings(f.Name)[0], f.Name, value, PreferAliases(text)})
+		m.Options = append(m.Options, FlagHelp{f.Name, value, text})
 	})
-	slices.SortFunc(m.Options, func(a, b FlagHelp) int { return strings.Compare(a.Name, b.Name) })
 	return m
 }
 
@@ -72,7 +70,7 @@ func (h CommandHelp) Completions() []string {
 		return FlagHelp{Value: h.Synopsis[strings.LastIndex(h.Synopsis, " ")+1:]}.Choices()
 	}
 	var flags []string
-	for _, o := range h.AllSpellings() {
+	for _, o := range h.Options {
 		flags = append(flags, "-"+o.Name)
 	}
 	return flags
@@ -94,25 +92,6 @@ func ParseOrHelp(fs *flag.FlagSet, in CommandInvocation, synopsis, text string) 
 		return nil, HelpRequestError{CommandHelp: NewCommandHelp(fs, synopsis, text)}
 	}
 	return rest, UsageError(err)
-}
-
-// Also returns the suffix " (also -NAME)" for a flag that help lists under its alias, where NAME is its original name.
-// It returns "" for any other flag.
-func (h FlagHelp) Also() string {
-	if h.Name == h.Released {
-		return ""
-	}
-	return " (also -" + h.Released + ")"
-}
-
-// AllSpellings returns the help of the command's flags. A flag with an alias appears twice, once under each name.
-func (h CommandHelp) AllSpellings() (all []FlagHelp) {
-	for _, o := range h.Options {
-		for _, o.Name = range spellings(o.Released) {
-			all = append(all, o)
-		}
-	}
-	return all
 }
 
 // Wrap breaks text into lines that begin with prefix, and have at most width bytes unless a word is longer.

@@ -10,7 +10,7 @@ import (
 var (
 	acceptsOn  = []string{"cluster.share", "front.index"}
 	acceptsOff = append([]string{
-		"admission.carry", "admission.cluster", "origin.failover",
+		"admission.token-transport", "admission.cluster", "origin.failover",
 		"audio", "credential", "probe", "redirect", "referer", "status",
 	}, acceptsOn...)
 )

@@ -136,8 +136,9 @@ func (f *yamlFlattener) isEntry(s *YAMLFlagSchema, name string, n *yaml.Node, is
 	if s.Path != NoPath {
 		return hasKey(func(key string) bool { return key == s.TargetKey || key == "path" })
 	}
-	return isListItem && (hasKey(func(key string) bool { return key == s.TargetKey }) ||
-		len(pairs) > 0 && !hasKey(func(key string) bool { return f.aliases[name+"."+key] != "" }))
+	hasTarget := hasKey(func(key string) bool { return key == s.TargetKey })
+	hasFlag := hasKey(func(key string) bool { return f.flags[name+"."+key] != "" || findRenamed(name+"."+key) != "" })
+	return isListItem && (hasTarget || (len(pairs) > 0 && !hasFlag))
 }
 
 // isPath reports whether a key under a structured flag is a path. One without a slash may also be a misspelled flag,

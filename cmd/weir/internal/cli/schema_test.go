@@ -19,7 +19,7 @@ func FuzzStructuredEntries(f *testing.F) {
 			t.Skip("it could name any file")
 		}
 		r := &yamlFlattener{
-			aliases: map[string]string{"s": "s"}, schemas: map[string]*YAMLFlagSchema{"s": schema},
+			flags: map[string]string{"s": "s"}, schemas: map[string]*YAMLFlagSchema{"s": schema},
 			expander: &envVarExpander{},
 		}
 		r.readSettings([]byte(text)) //nolint:errcheck // any error will do

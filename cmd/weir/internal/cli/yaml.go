@@ -25,6 +25,8 @@ var standardTags = []string{"!!str", "!!int", "!!float", "!!bool", "!!null", "!!
 
 var errNotKeyValue = errors.New("must be KEY: VALUE, with a space after the colon, as in origin: rtsp://10.0.0.1")
 
+var errSecondDocument = errors.New("a second YAML document would be ignored; remove the --- between the settings")
+
 // A ConfigEntry is a key of the configuration file with all its values.
 type ConfigEntry struct {
 	Name   string
@@ -59,7 +61,7 @@ func (v yamlValue) LineOf(message string) int {
 
 // A yamlFlattener turns nested YAML mappings into dotted keys.
 type yamlFlattener struct {
-	aliases    map[string]string          // flag names by their alternative spellings
+	flags      map[string]string          // flag names by the keys that stand for them
 	schemas    map[string]*YAMLFlagSchema // by flag name
 	expander   *envVarExpander
 	all        []*ConfigEntry
@@ -68,24 +70,29 @@ type yamlFlattener struct {
 	mergeDepth int // nesting depth of merge keys
 }
 
-// readSettings returns the keys of the first YAML document in text, in order. more reports whether anything follows
-// that document.
-func (f *yamlFlattener) readSettings(text []byte) (all []*ConfigEntry, more bool, err error) {
-	var root, next yaml.Node
-	dec := yaml.NewDecoder(bytes.NewReader(text))
-	if err := dec.Decode(&root); errors.Is(err, io.EOF) {
-		return nil, false, nil
-	} else if err != nil {
-		return nil, false, redactYAMLError(err, text)
-	}
+// readSettings returns the keys of the first YAML document in text, in order. laterLine is where a later document with
+// content begins, or 0.
+func (f *yamlFlattener) readSettings(text []byte) (all []*ConfigEntry, laterLine int, err error) {
 	f.byName, f.remaining = map[string]*ConfigEntry{}, maxValues
-	if err := f.read("", &root, false); err != nil {
-		return nil, false, err
+	dec := yaml.NewDecoder(bytes.NewReader(text))
+	for isFirst := true; ; isFirst = false {
+		var document yaml.Node
+		if err := dec.Decode(&document); errors.Is(err, io.EOF) {
+			return f.all, 0, nil
+		} else if err != nil {
+			return nil, 0, redactYAMLError(err, text)
+		}
+		if isFirst {
+			if err := f.read("", &document, false); err != nil {
+				return nil, 0, err
+			}
+		} else if slices.ContainsFunc(document.Content, hasContent) {
+			return f.all, document.Line, nil
+		}
 	}
-	err = dec.Decode(&next)
-	more = err != nil && !errors.Is(err, io.EOF) || len(next.Content) > 0 && next.Content[0].Tag != "!!null"
-	return f.all, more, nil
 }
+
+func hasContent(n *yaml.Node) bool { return len(n.Content) > 0 || (n.Value != "" && n.Tag != "!!null") }
 
 // redactYAMLError removes from a YAML error the words that it quotes, which may be secrets. Such errors come from
 // unquoted values that start with * or !.
@@ -135,7 +142,7 @@ func (f *yamlFlattener) read(name string, n *yaml.Node, isListItem bool) error {
 	}
 	switch n.Kind {
 	case yaml.MappingNode:
-		if s := f.schemas[f.aliases[name]]; s != nil && f.isEntry(s, name, n, isListItem) {
+		if s := f.schemas[f.flags[name]]; s != nil && f.isEntry(s, name, n, isListItem) {
 			f.readEntry(s, name, nil, n)
 			return f.count(name, n)
 		}
@@ -176,9 +183,9 @@ func (f *yamlFlattener) section(name string, n *yaml.Node) error {
 			full = name + "." + full
 		}
 		var err error
-		switch s, entry := f.schemas[f.aliases[name]], cmp.Or(value.Alias, value); {
+		switch s, entry := f.schemas[f.flags[name]], cmp.Or(value.Alias, value); {
 		case strings.HasPrefix(full, "x-"): // holds anchors, as in a Compose file
-		case s != nil && s.Path != NoPath && f.aliases[full] == "" && isPath(key.Value, entry):
+		case s != nil && s.Path != NoPath && f.flags[full] == "" && isPath(key.Value, entry):
 			f.readEntries(s, name, key, entry)
 			err = f.count(name, entry)
 		default:
@@ -235,7 +242,7 @@ func readScalar(n *yaml.Node) (yamlValue, error) {
 
 // add appends a value to the key name.
 func (f *yamlFlattener) add(name string, v yamlValue) {
-	name = cmp.Or(f.aliases[name], name)
+	name = cmp.Or(f.flags[name], name)
 	switch s := f.byName[name]; {
 	case s == nil:
 		s = &ConfigEntry{Name: name, Values: []yamlValue{v}}

@@ -22,7 +22,7 @@ func FuzzReadSettings(f *testing.F) {
 			t.Fatalf("%q: %v", text, err)
 		}
 		again, more, err := new(yamlFlattener).readSettings(flat)
-		if err != nil || more || !slices.EqualFunc(all, again, sameSetting) {
+		if err != nil || more > 0 || !slices.EqualFunc(all, again, sameSetting) {
 			t.Fatalf("%q is read as %v, and that, written as %q, as %v, %v, %v", text, all, flat, again, more, err)
 		}
 	})

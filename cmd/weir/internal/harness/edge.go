@@ -16,15 +16,17 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
 	"weir/proxy/server/origintest"
+	"weir/proxy/traffic/builtin"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter"
 )
 
 // StartEdge runs an RTSP origin and an edge with further flags in the test process, until the test ends. A long
-// -splitter.lag keeps slow viewers connected.
+// -splitter.write-timeout keeps slow viewers connected.
 func StartEdge(t testing.TB, more ...string) (*edge.Node, *origintest.Origin) {
 	t.Helper()
 	origin := edgetest.Origin(t, origintest.Options{})
-	return StartNode(t, append([]string{"-splitter.lag", "1m", "-origin", origin.URL()}, more...)...), origin
+	return StartNode(t, append([]string{"-splitter.write-timeout", "1m", "-origin", origin.URL()}, more...)...), origin
 }
 
 // StartNode runs an edge in the test process until the test ends. By default it serves only RTSP, on free ports.
@@ -54,7 +56,7 @@ func StartCacheEdge(t testing.TB, origin string, more ...string) (url string) {
 		return origin
 	}
 	flags := []string{"-mode", "cache", "-http", "127.0.0.1:0", "-rtsp", "", "-admin", "127.0.0.1:0",
-		"-origin", origin, "-cache.memory", "512MiB", "-drain.notice", "0s"}
+		"-origin", origin, "-cache.memory", "512MiB", "-drain.delay", "0s"}
 	n := RunNode(t, proxytest.Logger(t).WithOptions(zap.IncreaseLevel(zap.InfoLevel)), append(flags, more...)...)
 	return "http://" + n.Front.HTTPAddr().String()
 }
@@ -65,7 +67,7 @@ func StartCacheMode(t testing.TB, env proxy.Env, flags ...string) proxy.Mode {
 	fs := flag.NewFlagSet("cache", flag.ContinueOnError)
 	build := cache.Flags(fs)
 	proxytest.Must(t, fs.Parse(flags))
-	m, err := build(env)
+	m, err := build(builtin.Env{Env: env, Origins: proxy.NoOrigins{}, Uplink: uplink.New()})
 	proxytest.Must(t, err)
 	proxytest.Background(t, m.Run)
 	return m
@@ -86,6 +88,6 @@ func OnlyFeed(n *edge.Node) (f splitter.FeedStatus) {
 func WeirCache(binary, origin string, flags ...string) func(addr string) *exec.Cmd {
 	return func(addr string) *exec.Cmd {
 		return exec.Command(binary, append([]string{"-mode", "cache", "-origin", origin, "-http", addr, "-rtsp", "",
-			"-admin", "127.0.0.1:0", "-log.level", "warn", "-drain.notice", "0s"}, flags...)...)
+			"-admin", "127.0.0.1:0", "-log.level", "warn", "-drain.delay", "0s"}, flags...)...)
 	}
 }

@@ -50,7 +50,10 @@ func StartFleet(t testing.TB, n int, flags ...string) *Fleet {
 func (f *Fleet) KeyFile() string { return f.keyFile }
 
 // Add starts another edge.
-func (f *Fleet) Add(host string, flags ...string) {
+func (f *Fleet) Add(host string, flags ...string) { f.AddProgram(Binary(f.t), host, flags...) }
+
+// AddProgram is Add for another binary, such as that of a release.
+func (f *Fleet) AddProgram(program, host string, flags ...string) {
 	e := &FleetEdge{AdminClient: AdminClient{f.t, host}, RTSP: "rtsp://" + host + RTSPPort}
 	e.HTTP = "http://" + host + HTTPPort
 	args := []string{
@@ -61,7 +64,7 @@ func (f *Fleet) Add(host string, flags ...string) {
 	if len(f.Edges) > 0 {
 		args = append(args, "-cluster.join", f.Edges[0].Host+GossipPort)
 	}
-	e.Process = proxytest.Start(f.t, exec.Command(Binary(f.t), append(args, flags...)...))
+	e.Process = proxytest.Start(f.t, exec.Command(program, append(args, flags...)...))
 	f.t.Cleanup(e.Kill) // leaving the cluster takes each edge seconds
 	f.Edges = append(f.Edges, e)
 	proxytest.WaitFor(f.t, host+" listens", func() bool { return Connect(host+AdminPort) == nil })

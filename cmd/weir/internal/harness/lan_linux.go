@@ -182,8 +182,8 @@ func (h *Host) StartEdge(join *Host, flags ...string) *proxytest.Process {
 		"-admin", "127.0.0.1:9090", "-rtsp", h.Addr + ":8554", "-http", h.Addr + ":8080", "-splitter.udp", "",
 		"-passthrough.udp", ""}
 	if !*Strict {
-		args = append(args, "-splitter.lag", "1m", "-passthrough.lag", "1m", "-front.first-byte", "10m",
-			"-front.idle", "10m")
+		args = append(args, "-splitter.write-timeout", "1m", "-passthrough.write-timeout", "1m", "-request-timeout", "10m",
+			"-idle-timeout", "10m")
 	}
 	if join != nil {
 		args = append(args, "-cluster.join", join.gossipAddr+":7946")
@@ -196,7 +196,7 @@ func (h *Host) StartAgent(join *Host, flags ...string) *proxytest.Process {
 	return h.Start(append([]string{Binary(h.LAN.T), "agent", "-rtsp", h.Addr + ":554", "-probe",
 		"rtsp=describe:/live/clock", "-cluster.listen", h.gossipAddr + ":7946",
 		"-cluster.name", h.Name, "-cluster.key-file", h.LAN.keyFile, "-cluster.join", join.gossipAddr + ":7946",
-		"-drain.notice", "2s"}, flags...)...)
+		"-drain.delay", "2s"}, flags...)...)
 }
 
 // OriginStates returns the origins as the host's edge sees them, such as "10.77.0.1:554 up ready".

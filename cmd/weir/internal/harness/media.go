@@ -29,8 +29,8 @@ func RunFFmpeg(t testing.TB, dir string, args ...string) {
 // ClipPath returns the path of 8 s of H.264 and AAC that loop seamlessly, with a keyframe every second.
 func ClipPath() string { return RepoPath("proxy/server/origintest/clip.ts") }
 
-// backdate makes the files in dir a day old. An edge rechecks a file that has just been written, because it may grow.
-func backdate(t testing.TB, dir string) {
+// Backdate makes the files in dir a day old. An edge rechecks a file that has just been written, because it may grow.
+func Backdate(t testing.TB, dir string) {
 	t.Helper()
 	files, err := os.ReadDir(dir)
 	proxytest.Must(t, err)
@@ -39,19 +39,19 @@ func backdate(t testing.TB, dir string) {
 	}
 }
 
-// MP4Origin serves a one-minute MP4. asset is the matching value of -splitter.title.
+// MP4Origin serves a one-minute MP4. asset is the matching value of -vod.
 func MP4Origin(t testing.TB) (origin *CountingOrigin, asset string) {
 	t.Helper()
 	dir := t.TempDir()
 	RunFFmpeg(t, dir, "-i", ClipPath(), "-c", "copy", "-bsf:a", "aac_adtstoasc", "clip.mp4")
 	RunFFmpeg(t, dir, "-stream_loop", "-1", "-i", "clip.mp4", "-t", "60", "-c", "copy", "movie.mp4")
-	backdate(t, dir)
+	Backdate(t, dir)
 	origin = StartCountingOrigin(t, &FileOrigin{Dir: dir})
 	return origin, "/cinema/*=" + origin.URL + "/*.mp4"
 }
 
 // PackagedVODOrigin serves one minute of media as HLS with a separate audio rendition, and as a plain MPEG-TS file.
-// assets is the matching value of -splitter.title.
+// assets is the matching value of -vod.
 func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -60,7 +60,7 @@ func PackagedVODOrigin(t testing.TB) (origin *CountingOrigin, assets string) {
 	RunFFmpeg(t, dir, "-i", "recorded.ts", "-c", "copy", "-map", "0:v", "-map", "0:a", "-f", "hls", "-hls_time", "4",
 		"-hls_playlist_type", "vod",
 		"-var_stream_map", "v:0,agroup:sound a:0,agroup:sound", "-master_pl_name", "packaged.m3u8", "part%v.m3u8")
-	backdate(t, dir)
+	Backdate(t, dir)
 	files := &FileOrigin{Dir: dir}
 	origin = StartCountingOrigin(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Cache-Control", "max-age=600") // otherwise the multivariant playlist expires after 10 s

@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 )
@@ -50,10 +51,18 @@ func (o *RequestLoggingOrigin) Requests(path string) (got []*http.Request) {
 	return got
 }
 
-// WantRequests fails the test unless path was requested exactly want times.
+// IsCheck reports whether r asks for one byte, as the edge does to check a viewer or a site.
+func IsCheck(r *http.Request) bool { return r.Header.Get("Range") == "bytes=0-0" }
+
+// Fetches is Requests without the checks.
+func (o *RequestLoggingOrigin) Fetches(path string) []*http.Request {
+	return slices.DeleteFunc(o.Requests(path), IsCheck)
+}
+
+// WantRequests fails the test unless path was requested exactly want times, apart from checks.
 func (o *RequestLoggingOrigin) WantRequests(t testing.TB, path string, want int) {
 	t.Helper()
-	got := o.Requests(path)
+	got := o.Fetches(path)
 	if len(got) == want {
 		return
 	}

@@ -24,6 +24,7 @@ type CountingOrigin struct {
 	counts map[string]int        // by request URI, followed by a space and the Range header
 	bodies map[string][]BodyHash // by path
 	leaked []string              // requests with viewer-specific data that the edge should have removed
+	probed []string              // the sites of CORS probes
 }
 
 // NewCountingOrigin returns a CountingOrigin without a listener.
@@ -46,9 +47,15 @@ func (o *CountingOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	o.mu.Lock()
 	o.counts[strings.TrimSpace(r.URL.RequestURI()+" "+r.Header.Get("Range"))]++
 	// A token or an Origin header belongs to one viewer, so the edge must not send it in a cache fill that viewers
-	// share.
-	if r.URL.Query().Has("token") || r.Header.Get("Origin") != "" {
-		o.leaked = append(o.leaked, fmt.Sprintf("%s %s of %q", r.Method, r.URL, r.Header.Get("Origin")))
+	// share unasked. It may ask once whether the origin allows a site.
+	site := r.Header.Get("Origin")
+	isFirstProbe := r.Header.Get("Range") == "bytes=0-0" && !slices.Contains(o.probed, site)
+	if isFirstProbe {
+		o.probed = append(o.probed, site)
+	}
+	hasViewerData := r.URL.Query().Has("token") || (site != "" && !isFirstProbe)
+	if hasViewerData && r.Header["X-Forwarded-For"] == nil {
+		o.leaked = append(o.leaked, fmt.Sprintf("%s %s of %q", r.Method, r.URL, site))
 	}
 	o.mu.Unlock()
 	rec := &ResponseRecorder{ResponseWriter: w, Status: http.StatusOK}
@@ -123,7 +130,8 @@ func (o *CountingOrigin) HasSent(path string, body BodyHash) bool {
 	return slices.Contains(o.bodies[path], body)
 }
 
-// WantNoViewerData checks that no token or Origin header has reached the origin.
+// WantNoViewerData checks that no token or Origin header has reached the origin, except in a viewer's own request and
+// in one CORS probe per site.
 func (o *CountingOrigin) WantNoViewerData(t testing.TB) {
 	t.Helper()
 	o.mu.Lock()

@@ -23,7 +23,8 @@ func StartPathLinks(t testing.TB) map[string]string {
 	folder := pathtoken.Segment(token) + "/cam/"
 	signed := []string{"-admission.keys", proxytest.File(t, "keys", []byte(keys)), "-admission.token-transport=path"}
 	source := []string{
-		"-splitter.lag=1m", "-source", "/cam=" + edgetest.Origin(t, origintest.Options{}).URL() + LivePath + "#always",
+		"-splitter.write-timeout=1m",
+		"-source", "/cam=" + edgetest.Origin(t, origintest.Options{}).URL() + LivePath + "#always",
 	}
 	start := func(flags ...string) string {
 		n := StartNode(t, append(flags, "-http=127.0.0.1:0", "-passthrough.udp=")...)

@@ -23,7 +23,12 @@ func Releases(t testing.TB) []string {
 // allReleases is set by make test-releases. Building the earlier releases takes as long as building the last.
 var allReleases = flag.Bool("releases", false, "test with every release, not only with the last")
 
-// ForEachRelease runs test as a parallel subtest with the binary of each release.
+// WithLastRelease is like ForEachRelease, for a mixed cluster or an upgrade.
+func WithLastRelease(t *testing.T, test func(t *testing.T, older string)) {
+	ForEachReleaseSince(t, len(Releases(t)), test)
+}
+
+// ForEachRelease runs test as a parallel subtest with the binary of each release. Their stored files must open.
 func ForEachRelease(t *testing.T, test func(t *testing.T, older string)) {
 	ForEachReleaseSince(t, 1, test)
 }

@@ -231,7 +231,7 @@ func (h *Host) StartOrigin() *origintest.Origin {
 
 // A SlowFileOrigin serves one 128 KiB file over half a second.
 type SlowFileOrigin struct {
-	Requests atomic.Int64
+	Requests atomic.Int64 // without checks
 	Body     string
 }
 
@@ -253,8 +253,10 @@ func (h *Host) StartFileOrigin() *SlowFileOrigin {
 }
 
 // ServeHTTP implements [http.Handler].
-func (f *SlowFileOrigin) ServeHTTP(w http.ResponseWriter, _ *http.Request) {
-	f.Requests.Add(1)
+func (f *SlowFileOrigin) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	if !IsCheck(r) {
+		f.Requests.Add(1)
+	}
 	w.Header().Set("Cache-Control", "max-age=600")
 	w.Header().Set("Content-Length", fmt.Sprint(len(f.Body)))
 	w.Header().Set("Content-Type", "video/mp2t")

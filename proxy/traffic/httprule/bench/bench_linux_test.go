@@ -20,13 +20,16 @@ import (
 
 	"weir/admission"
 	"weir/cache"
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/server/front"
+	"weir/proxy/traffic/builtin"
 	"weir/proxy/traffic/httprule"
+	"weir/proxy/traffic/uplink"
 )
 
-// BenchmarkHit compares the server's CPU time for a 2 KB hit with no rules, 10 and 10,000. Three of them match, with options
-// of every kind. The servers take turns, so that other load affects all alike.
+// BenchmarkHit compares the server's CPU time for a 2 KB hit with no rules, 10 and 10,000. Three of them match, with
+// options of every kind. The servers take turns, so that other load affects all alike.
 func BenchmarkHit(b *testing.B) {
 	const batch = 200
 	clients := []func(){startHits(b, 0), startHits(b, 10), startHits(b, 10_000)}
@@ -62,7 +65,7 @@ func serverTime(b *testing.B) time.Duration {
 func startHits(b *testing.B, n int) (hit func()) {
 	fs := flag.NewFlagSet("", flag.ContinueOnError)
 	options, limits, build, rules := front.Flags(fs), admission.Flags(fs), cache.Flags(fs), httprule.Flags(fs)
-	proxytest.Must(b, fs.Parse([]string{"-http=127.0.0.1:0", "-rtsp=", "-drain.notice=0s", "-cache.memory=16MiB"}))
+	proxytest.Must(b, fs.Parse([]string{"-http=127.0.0.1:0", "-rtsp=", "-drain.delay=0s", "-cache.memory=16MiB"}))
 	all := []string{
 		"/#read-only,hide-header=x-amz-*,response-header=X-Site: one", "/vod#cors=https://site,unkeyed=device",
 		"/vod/film/*.ts#ttl=30d,referer=site,status=off",
@@ -76,10 +79,11 @@ func startHits(b *testing.B, n int) (hit func()) {
 	gate, err := admission.New(admission.Config{Options: *limits, Peers: env.Peers, Metrics: env.Metrics, Log: env.Log})
 	proxytest.Must(b, err)
 	env.Gate = gate
-	mode, err := build(env)
+	mode, err := build(builtin.Env{Env: env, Origins: proxy.NoOrigins{}, Uplink: uplink.New()})
 	proxytest.Must(b, err)
 	f, err := front.New(front.Config{
-		Options: *options, Handler: gate.Wrap(mode), Gate: gate, Rules: rules, Metrics: env.Metrics, Log: env.Log,
+		Options: *options, Handler: gate.Wrap(mode, nil), Gate: gate,
+		Rules: rules, Metrics: env.Metrics, Log: env.Log,
 	})
 	proxytest.Must(b, err)
 	proxytest.Background(b, mode.Run)

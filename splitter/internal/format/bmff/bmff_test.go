@@ -14,17 +14,18 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
+	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
-	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/media"
 )
 
 // muxClip muxes an RTP clip into an init segment and one media segment.
 func muxClip(t testing.TB, clip *cliptest.Clip) (head, segment []byte) {
 	t.Helper()
-	p, err := mp4.New(clip, clip.Media)
+	p, err := muxtest.NewMP4(clip, clip.Media)
 	proxytest.Must(t, err)
 	begin := p.Newest()
 	for p.Work(1000) {
@@ -234,4 +235,12 @@ func TestGoldenOutput(t *testing.T) {
 	f("h265_ac3.mp4", nil, "9478b0ae78e5e7a4")
 	f("av1_mp3.mp4", nil, "0be782c23bebbfda")
 	f("vp9_opus.mp4", nil, "96c2257b5ccc8160")
+}
+
+func Describe(tracks []*Track) (*sdp.Session, error) {
+	var all []media.Track
+	for _, t := range tracks {
+		all = append(all, t.Track)
+	}
+	return media.Describe(all, payloadType)
 }

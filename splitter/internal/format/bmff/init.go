@@ -15,7 +15,6 @@ import (
 	"slices"
 	"sync"
 
-	"weir/proxy/format/sdp"
 	"weir/splitter/internal/media"
 )
 
@@ -60,13 +59,4 @@ func ReadInit(b []byte) (*InitSegment, error) {
 	}
 	h.parser, h.HasOthers = m.FragmentParser(ids), len(m.Traks) > len(ids)
 	return h, nil
-}
-
-// Describe returns the SDP for some tracks, which may come from several init segments.
-func Describe(tracks []*Track) (*sdp.Session, error) {
-	var all []media.Track
-	for _, t := range tracks {
-		all = append(all, t.Track)
-	}
-	return media.Describe(all, payloadType)
 }

@@ -17,7 +17,6 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 // A SampleEntry is an undecoded entry of a stsd box.
@@ -199,7 +198,7 @@ func decodeHvcC(record []byte) (box.Box, NALFraming) {
 
 // NewConfigBox returns an avcC or hvcC box with the given parameter sets.
 func NewConfigBox(c rtp.Codec, sets [][]byte) (config box.Box, err error) {
-	p, err := frames.ParseVideoParams(c, sets)
+	p, err := media.ParseVideoParams(c, sets)
 	switch {
 	case err != nil:
 	case c == rtp.H265:

@@ -19,9 +19,6 @@ import (
 type Track struct {
 	media.Track
 
-	Type, About, Fmtp string // Deprecated: Use Kind, RTPMap and Config.
-	Rate              int    // Deprecated: Use ClockRate.
-
 	codec   rtp.Codec // for video
 	sets    [][]byte  // parameter sets, in decoding order
 	framing NALFraming
@@ -31,9 +28,7 @@ type Track struct {
 }
 
 // NewTrack returns a track that has no parameter sets and no timescale.
-func NewTrack(t media.Track) *Track {
-	return &Track{Track: t, Type: string(t.Kind), About: t.RTPMap(), Fmtp: t.Config, Rate: t.ClockRate}
-}
+func NewTrack(t media.Track) *Track { return &Track{Track: t} }
 
 // newTrack returns nil for an unsupported codec, and an error for an encrypted track.
 func newTrack(trak *Trak) (t *Track, err error) {

@@ -9,7 +9,6 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 // A VideoFormat holds what manifests need to know about the coding of a video track.
@@ -53,7 +52,7 @@ func VideoFormatOf(init []byte) (f VideoFormat) {
 }
 
 func (f *VideoFormat) readSPS(c rtp.Codec, sets [][]byte) {
-	p, _ := frames.ParseVideoParams(c, sets)
+	p, _ := media.ParseVideoParams(c, sets)
 	if sps := p.H264; sps != nil {
 		f.isInterlaced, f.declaredRate = !sps.FrameMbsOnlyFlag, sps.FPS()
 		if sps.VUI != nil {

@@ -105,6 +105,7 @@ func (c *Config) FileHeader() []byte {
 // A Packager turns the frames of one flow into bursts. WriteFrame and Close must not be called concurrently. The other
 // methods are safe for concurrent use.
 type Packager struct {
+	media.PlainSink
 	video *videoOutput // nil for an audio-only stream
 	audio *audioOutput // nil for a video-only stream
 
@@ -212,7 +213,7 @@ func (p *Packager) Tracks() (tracks []media.Track) {
 	return tracks
 }
 
-// IsEager implements frames.EagerSink.
+// IsEager implements frames.Sink.
 func (*Packager) IsEager() bool { return true }
 
 // SetViewers sets the number of the packager's viewers, and of those of all FLV packagers of the stream. The latter

@@ -13,10 +13,9 @@ import (
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/standalone"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/frames/framestest"
 )
 
 // A packetQueue connects a Demuxer to a Packager.
@@ -58,7 +57,7 @@ func repackage(t *testing.T, steps ...step) *Burst {
 	proxytest.Must(t, d.Flush(queueSink{q}, now))
 	p, err := NewPackager(media.Tracks(session.Media))
 	proxytest.Must(t, err)
-	reader := standalone.NewReader(q, p)
+	reader := framestest.NewReader(q, p)
 	for p.tracker.Newest().Bytes == nil && reader.Work(1) {
 	}
 	first := p.tracker.Newest()
@@ -103,7 +102,7 @@ func TestMetadata(t *testing.T) {
 		proxytest.Must(t, err)
 		p, err := NewPackager(media.Tracks(session.Media))
 		proxytest.Must(t, err)
-		p.video.params, err = frames.ParseVideoParams(rtp.H264, [][]byte{[]byte(sps), []byte(pps)})
+		p.video.params, err = media.ParseVideoParams(rtp.H264, [][]byte{[]byte(sps), []byte(pps)})
 		proxytest.Must(t, err)
 		p.configure()
 		want = "[onMetaData [{videocodecid 7} {width 1920} {height 1080} " + want +

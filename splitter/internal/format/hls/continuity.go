@@ -80,12 +80,9 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	}
 	all := m.startup[first:]
 	firstCut, edge := m.gridCuts(all)
-	whole, hurried := m.hurriedCut(all)
+	mayOmit := !m.opt.IsRecorded && !m.opt.HasPlayers
 	switch open := totalDuration(all[edge:]); {
-	case hurried > 0:
-		m.startWith(all, whole, hurried)
-		return
-	case m.canStart(totalDuration(all[firstCut:edge]), open) && !m.opt.IsRecorded: // a recording omits no frame
+	case mayOmit && m.canStart(totalDuration(all[firstCut:edge]), open):
 		all, edge = all[firstCut:], edge-firstCut
 	case m.canStart(totalDuration(all[:edge]), open): // with the end of a segment, rather than later
 	case m.canWait(all):
@@ -94,60 +91,7 @@ func (m *Muxer) maybeStart(fs []*mp4.Fragment) {
 	default:
 		edge = len(all) - 1
 	}
-	m.startWith(all, edge, edge)
-}
-
-// hurriedCut returns the index of the keyframe at which the first playlist for Options.HasPlayers can end, or 0. It
-// prefers the grid, and the muxers of a ladder keep to that, since they must make the same cuts. The fragments from
-// whole to cut, if any, must become one segment: split in two, they would make the playlist wait for more media.
-//
-// hls.js takes a playlist for expired once it has not advanced for its length plus an average segment, and then no
-// longer skips the media that was lost before it. The next segment takes up to 1.25 target durations, and a reload
-// half of one.
-func (m *Muxer) hurriedCut(fs []*mp4.Fragment) (whole, cut int) {
-	if !m.opt.HasPlayers || m.continuity.Part == 0 { // a GOP that an outage has cut short is no basis for targets
-		return 0, 0
-	}
-	minLifetime := time.Duration(m.continuity.Segment) * time.Second * 15 / 8
-	cell, _ := m.cellOf(fs[0])
-	length, segments := time.Duration(0), time.Duration(1)
-	lastBreak, segmentsAtBreak := 0, segments
-	for i, f := range fs {
-		if i > 0 && f.Key {
-			next, _ := m.cellOf(f)
-			isBreak := f.Away || f.Head != fs[i-1].Head
-			from, average := i, length/segments
-			sinceBreak := fs[i-1].Begins + fs[i-1].Lasts - fs[lastBreak].Begins
-			if m.ladder == nil && sinceBreak <= m.longestSegment() {
-				from, average = lastBreak, length/segmentsAtBreak
-			}
-			mayCut := next != cell || (m.ladder == nil && (isBreak || cut == 0))
-			if mayCut && length+average >= minLifetime {
-				whole, cut = from, i
-			}
-			if next != cell || isBreak {
-				cell = next
-				segments++
-			}
-			if isBreak {
-				lastBreak, segmentsAtBreak = i, segments
-			}
-		}
-		length += f.Lasts
-	}
-	return whole, cut
-}
-
-// isReadyForNewPlayers reports whether a playlist is as long as a first one without Options.HasPlayers.
-func (m *Muxer) isReadyForNewPlayers(s *playlistSnapshot) bool {
-	if !m.opt.HasPlayers || s.ended || s.isPaused {
-		return true
-	}
-	var complete time.Duration
-	for i := range len(s.segments) - 1 {
-		complete += s.segments[i].duration
-	}
-	return m.canStart(complete, s.open().duration) || s.segments[0].number+int64(s.listed) < s.open().number
+	m.startWith(all, edge)
 }
 
 // An OpenSegment describes the segment that a muxer has not completed yet.
@@ -168,16 +112,13 @@ func (m *Muxer) OpenSegment() OpenSegment {
 	return OpenSegment{Number: s.open().number, Start: s.open().start, OpenedAt: s.openedAt, DueAt: s.dueAt}
 }
 
-// startWith builds the first segments. The open one starts at all[edge], and all[whole:edge] are not split.
-func (m *Muxer) startWith(all []*mp4.Fragment, whole, edge int) {
+// startWith builds the first segments. The open one starts at all[edge].
+func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 	m.chooseTargets(all[:edge])
 	m.segments = []segment{{
 		number: m.continuity.Number, discontinuities: m.continuity.Breaks, init: all[0].Head, start: all[0].Begins,
 		derived: &segmentFormatCache{},
 	}}
-	if m.opt.ReplacesOpen {
-		m.open().number--
-	}
 	if m.ladder != nil {
 		m.open().number = m.ladder.numberAt(all[0].Begins)
 	}
@@ -185,7 +126,6 @@ func (m *Muxer) startWith(all []*mp4.Fragment, whole, edge int) {
 	m.lastKey = all[0].Begins - maxGOP // the GOP before it is unknown
 	m.splices.dropPending(all[0].PresentationTime() - spliceTolerance)
 	for i, f := range all {
-		m.skipsCuts = i > whole && i < edge
 		m.addFragment(f, i == edge)
 	}
 	m.startup = nil
@@ -230,8 +170,13 @@ const shortStartMargin = 700 * time.Millisecond
 
 // canStart reports whether complete segments and an open one of the given durations are enough for a first playlist.
 func (m *Muxer) canStart(complete, open time.Duration) bool {
-	return complete >= minStartDuration ||
-		m.opt.ShortStart && complete >= minSegmentDuration && complete >= open+shortStartMargin
+	switch {
+	case complete < minSegmentDuration:
+		return false
+	case m.opt.HasPlayers:
+		return true
+	}
+	return complete >= minStartDuration || (m.opt.ShortStart && complete >= open+shortStartMargin)
 }
 
 // totalDuration returns the duration of fragments without the gaps between them.

@@ -14,6 +14,10 @@ import (
 // maxOverlap is how far a fragment may start before the end of the previous one, as after a correction of its clock.
 const maxOverlap = 30 * time.Millisecond
 
+// maxCorrection is the longest hole that is left between two segments, and not listed as a gap. A gap starts a DASH
+// Period without its rendition, and dash.js stalls for seconds at one that is too short to end that Period again.
+const maxCorrection = 500 * time.Millisecond
+
 // End returns the time up to which the muxer has media or a gap, or 0.
 func (m *Muxer) End() time.Duration {
 	if m.segments == nil {
@@ -33,7 +37,7 @@ func (m *Muxer) OpenGap() (gap Segment, ok bool) {
 
 // FillGap declares that a muxer of a ladder has no media until the given time. It continues at a keyframe after that.
 func (m *Muxer) FillGap(until time.Duration) {
-	if m.segments == nil || m.isSealed {
+	if !m.isCutting() {
 		return
 	}
 	before := m.partCount
@@ -68,9 +72,10 @@ func (m *Muxer) addToMember(f *mp4.Fragment) {
 	}
 	g, hole := m.open(), f.Begins-m.End()
 	isAfterOutage := m.ladder.discontinuityAt(f.Begins) != g.discontinuities
-	isInterrupted := g.isGap || m.isResuming || isAfterOutage || hole > 0 && m.elapsed()+hole > m.longestSegment()
+	needsGap := hole > maxCorrection && (m.isResuming || m.elapsed()+hole > m.longestSegment())
+	isInterrupted := g.isGap || m.isResuming || isAfterOutage || needsGap
 	m.needsKey = hole+m.overlap < -maxOverlap || (m.needsKey || isInterrupted) && !f.Key
-	if isInterrupted && !isAfterOutage {
+	if (g.isGap || needsGap) && !isAfterOutage {
 		m.fillGap(f.Begins)
 	}
 	if m.needsKey {
@@ -87,11 +92,15 @@ func (m *Muxer) addToMember(f *mp4.Fragment) {
 	m.overlap = max(0, m.End()-f.Begins-f.Lasts)
 }
 
-// startMemberSegment starts a segment at f. The open segment of a successor is empty, and is used for it.
+// startMemberSegment starts a segment at f. An open segment that is empty is used for it.
 func (m *Muxer) startMemberSegment(f *mp4.Fragment) {
+	if m.isResuming {
+		m.completeInherited()
+	}
 	g := m.open()
 	isNewInit := f.Head != g.init
-	if m.isResuming {
+	isEmpty := m.frameCount == 0 && len(g.parts) == 0 && !g.isGap && !m.isPaused
+	if m.isResuming || isEmpty {
 		m.segments, m.isResuming = m.segments[:len(m.segments)-1], false
 		m.appendSegment(f, false, isNewInit)
 		return

@@ -107,16 +107,44 @@ func TestReadRejectsBadWindows(t *testing.T) {
 		[]byte("\x00\x00\x00\x07\x00\x00\x00\x14tfdt"), 1), Options{})
 }
 
+// A reader that ignores wireMuxer.Open needs a window whose segments are all complete.
+func TestOpenSegmentIsEncodedAsComplete(t *testing.T) {
+	t.Parallel()
+	m := newTestMuxer(Options{})
+	m.Add(newRealFragments("a", 0)(170)...)
+	var head wireMuxer
+	proxytest.Must(t, head.read(bytes.NewReader(encodeSealed(t, m))))
+	n := len(head.Segments) - 1
+	open, last := head.Segments[n], head.Segments[n-1]
+	if len(last.Parts) != len(m.open().parts) || len(last.Parts) == 0 || open.Parts != nil {
+		t.Errorf("the window ends with %+v and %+v", last, open)
+	}
+	if open.Number != last.Number+1 || open.Start != m.open().end() || head.Listed != m.listed+1 {
+		t.Errorf("%d segments are listed before %+v", head.Listed, open)
+	}
+}
+
 func FuzzRead(f *testing.F) {
 	m := newTestMuxer(Options{})
 	m.Add(newRealFragments("a", 0)(110)...)
+	var checkpoint bytes.Buffer
+	_, err := m.Checkpoint(nil).WriteTo(&checkpoint)
+	proxytest.Must(f, err)
+	f.Add(checkpoint.Bytes())
+	copied, err := Read(&checkpoint, Options{})
+	proxytest.Must(f, err)
+	m.Add(newRealFragments("a", m.End())(60)...)
+	var update bytes.Buffer
+	_, err = m.Checkpoint(copied.Progress()).WriteTo(&update)
+	proxytest.Must(f, err)
+	f.Add(update.Bytes())
 	f.Add(encodeSealed(f, m))
 	program := newBroadcast(f, aacTrack("en"), aacTrack("de"), subtitleTrack("en"))
 	program.video = []byte{0, 0, 0, 1, 0x41}
 	program.play(5 * time.Second)
 	f.Add(encodeSealed(f, program.m))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		sealed, err := Read(bytes.NewReader(b), Options{MaxBytes: 1 << 20})
+		sealed, err := ReadCopy(bytes.NewReader(b), Options{MaxBytes: 1 << 20}, copied)
 		if err != nil {
 			return
 		}

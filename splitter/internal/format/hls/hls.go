@@ -54,20 +54,26 @@ type Options struct {
 	// ShortStart lets the first playlist appear with one short segment. It is for flows that keep no more history, and
 	// whose first viewer would otherwise always wait for a keyframe.
 	ShortStart bool
-	// HasPlayers says that players of another muxer wait for this one. The media playlists then start with the first
-	// keyframe, and appear with the first complete segment. Only Index, which new players ask first, waits for more.
+	// HasPlayers says that players of another muxer wait for this one. The first playlist then appears with one segment,
+	// and that of a ladder too starts with the number of Terms.
 	HasPlayers bool
-	// ReplacesOpen makes the first segment take the number of the open one of the muxer that Terms is from: hls.js would
-	// leave a hole in its buffer for each number that is skipped, and stall there. Its first fragment must have that
-	// segment's timestamp. It follows a discontinuity, since media may have been lost.
-	ReplacesOpen bool
-	// IsRecorded makes a handover exact if it can be, and otherwise keeps the time of what it loses. See Seam.
+	// IsRecorded keeps every frame of the start, and the time of what a handover loses.
 	IsRecorded bool
+	// IsStandby makes a resumed muxer hold its fragments until Promote.
+	IsStandby bool
+	// Resumed, if not nil, is called when a resumed muxer knows whether it needs a discontinuity, and maybe again later.
+	Resumed func(isSeamless bool)
 	// Warn, if not nil, gets a message when a playlist leaves out a track.
 	Warn func(string)
 }
 
 func (o *Options) part() time.Duration { return cmp.Or(o.Part, 300*time.Millisecond) }
+
+func (o *Options) resumed(isSeamless bool) {
+	if o.Resumed != nil {
+		o.Resumed(isSeamless)
+	}
+}
 
 // A Muxer produces the live HLS of one flow. Add, Seal and Close must not be called concurrently. All other methods are
 // safe for concurrent use.
@@ -75,6 +81,7 @@ type Muxer struct {
 	opt Options
 	id  string // random, or inherited by Resume; makes file names unique
 	muxerState
+	openState
 
 	ladder   *Ladder       // nil unless the muxer is in one
 	needsKey bool          // a muxer in a ladder drops fragments until a keyframe
@@ -83,29 +90,38 @@ type Muxer struct {
 	startup    []*mp4.Fragment // fragments held until there are enough for a playlist
 	isResuming bool            // Resume has made the muxer, and it has had no keyframe yet
 	isSeamless bool            // see Continue
+	videoSeam  videoSeam       // from Continue until there is a new frame
 	audioSeam  *audioSeam      // from Continue until there is new audio
 	isSealed   bool
+	isCopy     bool // see ReadCopy
 	isPaused   bool // the open segment is a placeholder; see Pause
+	standby    standby
+	oldest     *int64 // see wireMuxer.Oldest
 
 	stragglers []*mp4.Fragment // see dropStragglers
 
-	segments     []segment // the last one is still open
-	pending      []*mp4.Fragment
-	partDuration time.Duration    // of the open part
-	lastKey      time.Duration    // start of the last keyframe
-	lastCell     int64            // grid cell of the last keyframe; see cellOf
-	cellEnd      time.Duration    // of that cell
-	frameCount   int              // frames in the open segment
-	keyCount     int              // keyframes among them
-	skipsCuts    bool             // only a break or a limit ends the open segment; see startWith
-	clock        *timeline.Mapper // shared in a ladder
+	segments []segment // the last one is still open
+	pending  []*mp4.Fragment
+	lastCell int64            // grid cell of the last keyframe; see cellOf
+	cellEnd  time.Duration    // of that cell
+	clock    *timeline.Mapper // shared in a ladder
 
 	current atomic.Pointer[playlistSnapshot]
+	served  atomic.Int64 // see Served
+}
+
+// openState is what a muxer knows of its open segment, besides the parts.
+type openState struct {
+	partDuration time.Duration // of the open part
+	lastKey      time.Duration // start of the last keyframe
+	frameCount   int
+	keyCount     int
 }
 
 // muxerState is what Resume copies, besides the segments.
 type muxerState struct {
 	name           string // in its ladder
+	tag            string // in the names of new segments and parts; empty until a muxer has continued a copy
 	continuity     PlaylistContinuity
 	listed         int              // number of complete segments in the playlist
 	partCount      int              // parts so far
@@ -119,21 +135,33 @@ type muxerState struct {
 
 // New returns an empty muxer.
 func New(o Options) *Muxer {
-	var b [4]byte
-	rand.Read(b[:]) //nolint:errcheck // never fails
 	o.Part = o.part()
 	o.MaxBytes = cmp.Or(o.MaxBytes, max(host.Budget(256<<20), int64(o.Window/time.Second)*(2<<20)))
-	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: hex.EncodeToString(b[:])}
+	m := &Muxer{opt: o, muxerState: muxerState{continuity: o.Terms}, id: randomID()}
 	m.clock = &timeline.Mapper{KeepsRate: o.Date != nil}
 	m.current.Store(&playlistSnapshot{next: make(chan struct{})})
 	return m
 }
 
+func randomID() string {
+	var b [4]byte
+	rand.Read(b[:]) // never fails
+	return hex.EncodeToString(b[:])
+}
+
 // Add adds fragments that arrived together, and publishes new playlists if they complete a part. The first call may
 // pass the flow's history. After Continue, Add modifies the fragments at the seam.
 func (m *Muxer) Add(fs ...*mp4.Fragment) {
+	if m.opt.IsStandby {
+		m.hold(fs)
+		return
+	}
+	if m.opt.SourceTime == nil && len(fs) > 0 {
+		first := fs[0].Begins
+		m.opt.SourceTime = func(f *mp4.Fragment) time.Duration { return f.Begins - first }
+	}
 	m.joinAudio(fs)
-	if m.isSeamless && m.isResuming {
+	if m.isSeamless {
 		fs = m.crossSeam(fs)
 	}
 	if m.isPaused && m.ladder != nil {
@@ -141,10 +169,6 @@ func (m *Muxer) Add(fs ...*mp4.Fragment) {
 	}
 	if len(fs) == 0 || m.isSealed {
 		return
-	}
-	if m.opt.SourceTime == nil {
-		first := fs[0].Begins
-		m.opt.SourceTime = func(f *mp4.Fragment) time.Duration { return f.Begins - first }
 	}
 	for _, f := range fs {
 		m.addEvents(f.Events)

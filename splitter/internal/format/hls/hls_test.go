@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/url"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -161,6 +160,31 @@ func TestFallingFrameRateMakesNoShortSegments(t *testing.T) {
 	}
 }
 
+// The compressed GOP at a switch to a backup encoder does not raise the declared rates. A higher frame rate does.
+func TestCatchUpIsNotMeasured(t *testing.T) {
+	t.Parallel()
+	m, camera := newTestMuxer(Options{}), newFragmentSource(40*time.Millisecond, 50)
+	camera.n = 1000 // all fragments have the same size
+	m.Add(camera.next(300)...)
+	want := m.rates
+	camera.frameDuration /= 256
+	m.Add(camera.next(40)...)
+	camera.frameDuration = 40 * time.Millisecond
+	m.Add(camera.next(300)...)
+	if m.rates.frameRate != want.frameRate || m.rates.muxed != want.muxed {
+		t.Errorf("the rates have changed from %+v to %+v", want, m.rates)
+	}
+	for range 300 { // in pairs, of which the first has almost no duration
+		camera.frameDuration = 40 * time.Millisecond / 256
+		m.Add(camera.next(1)...)
+		camera.frameDuration = 40*time.Millisecond - camera.frameDuration
+		m.Add(camera.next(1)...)
+	}
+	if m.rates.frameRate != 2*want.frameRate || m.rates.total() <= want.total() {
+		t.Errorf("at twice the frame rate, the rates are %+v", m.rates)
+	}
+}
+
 // With ShortStart, one GOP of 2 s is enough for the first playlist, unless the next keyframe is near.
 func TestShortStart(t *testing.T) {
 	t.Parallel()
@@ -177,7 +201,7 @@ func TestShortStart(t *testing.T) {
 	}
 }
 
-// Running players get the first segment at once, unless hls.js would take it for expired before the next one.
+// Running players get the first segment as soon as it has the full length.
 func TestStartForWaitingPlayers(t *testing.T) {
 	t.Parallel()
 	f := func(gop, frames int, wantsPlaylist bool) {
@@ -188,44 +212,10 @@ func TestStartForWaitingPlayers(t *testing.T) {
 		if hasPlaylist := s.segments != nil; hasPlaylist != wantsPlaylist {
 			t.Fatalf("%d frames with a GOP of %d: has a playlist %t", frames, gop, hasPlaylist)
 		}
-		if wantsPlaylist && m.isReadyForNewPlayers(s) {
-			t.Errorf("%d frames with a GOP of %d: new players start with one segment", frames, gop)
-		}
 	}
 	f(25, 26, false)
 	f(25, 51, true)
 	f(50, 51, true)
-}
-
-// A keyframe in the middle of a grid cell delays running players no more than one on the grid.
-func TestStartForWaitingPlayersOffTheGrid(t *testing.T) {
-	t.Parallel()
-	const frame = 40 * time.Millisecond
-	// f adds frames up to the given one, of which those from lost[0] to lost[1] are missing.
-	f := func(gop, first int, lost [2]int, last int, wantStarts ...int) {
-		t.Helper()
-		m := newTestMuxer(Options{
-			HasPlayers: true, Terms: PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2},
-			SourceTime: func(f *mp4.Fragment) time.Duration { return f.Begins },
-		})
-		for n, f := range newFragmentSource(frame, gop).next(last + 1) {
-			f.Away = n == lost[1]
-			if n >= first && (n < lost[0] || n >= lost[1]) {
-				m.Add(f)
-			}
-		}
-		var starts []int
-		for _, g := range m.current.Load().segments {
-			starts = append(starts, int(g.start.Round(frame)/frame))
-		}
-		if !slices.Equal(starts, wantStarts) {
-			t.Errorf("segments start at the frames %d, want %d", starts, wantStarts)
-		}
-	}
-	f(25, 25, [2]int{}, 75, 25, 75)
-	f(25, 25, [2]int{}, 150, 25, 75, 100, 150)
-	f(10, 20, [2]int{}, 70, 20, 70)
-	f(25, 50, [2]int{65, 125}, 175, 50, 125, 175)
 }
 
 // A blocking reload returns when its part or a later one exists, and fails at once if the part is too far ahead.

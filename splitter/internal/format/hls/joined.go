@@ -14,8 +14,7 @@ import (
 )
 
 // A joined rendition has the video and the default audio, where the muxed one lacks that: in a ladder, and for audio
-// that is derived or that browsers refuse. The variants of ts.m3u8 are made of it. Edges exchange it as MP4, which also
-// those of older releases convert.
+// that is derived or that browsers refuse. The variants of ts.m3u8 are made of it. Edges exchange it as MP4.
 //
 // The audio may change independently of the video, so each segment has an init segment with its own number.
 const (
@@ -86,7 +85,7 @@ func (m *Muxer) precedesAudio(g *segment) bool {
 // countJoined returns how many of its newest segments the audio of a ladder must keep for the joined renditions. Video
 // with long GOPs has a longer window.
 func (m *Muxer) countJoined(complete []segment) (n int) {
-	if m.name != AudioMember {
+	if m.name != AudioMember || m.ladder == nil {
 		return 0
 	}
 	for _, video := range m.ladder.Members() {
@@ -99,11 +98,10 @@ func (m *Muxer) countJoined(complete []segment) (n int) {
 }
 
 // joinedFile returns an init segment or a segment of a joined rendition.
-func (m *Muxer) joinedFile(
-	ctx context.Context, s *playlistSnapshot, r rendition, kind string, number int64,
-) (*Response, error) {
-	i := slices.IndexFunc(s.segments[:len(s.segments)-1], func(g segment) bool { return g.number == number && g.has(r) })
-	if i < 0 {
+func (m *Muxer) joinedFile(ctx context.Context, s *playlistSnapshot, f fileID) (*Response, error) {
+	r := f.rendition
+	i := slices.IndexFunc(s.segments[:len(s.segments)-1], func(g segment) bool { return g.number == f.number && g.has(r) })
+	if i < 0 || (f.kind == "seg" && f.tag != s.segments[i].tag) {
 		return nil, ErrNotFound
 	}
 	g := &s.segments[i]
@@ -113,10 +111,10 @@ func (m *Muxer) joinedFile(
 	}
 	a := &Response{Type: mp4Type, Keeps: 2 * m.blockTimeout()}
 	switch {
-	case kind == "seg":
+	case f.kind == "seg":
 		audio.await(ctx)
-		a.Pieces = append(g.content(videoOnly), audio.fragments(number)...)
-	case kind != "init":
+		a.Pieces = append(g.content(videoOnly), audio.fragments(f.number)...)
+	case f.kind != "init":
 		return nil, ErrNotFound
 	case audio.init == nil:
 		a.Pieces = [][]byte{g.init.Track(0).Bytes}

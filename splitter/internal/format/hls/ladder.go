@@ -176,9 +176,6 @@ func (l *Ladder) Index(ctx context.Context, name string) (*Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	if _, err := all[0].wait(ctx, startTimeout, all[0].isReadyForNewPlayers); err != nil {
-		return nil, err
-	}
 	if !l.IsAligned() {
 		name = strings.Replace(name, LowLatencyPlaylist, StandardPlaylist, 1)
 	}
@@ -245,7 +242,7 @@ func (l *Ladder) Resume(o Options) (next *Ladder, start time.Duration) {
 		next.add(successor)
 		if end >= start {
 			start = end
-			next.clock.Continue(m.open().start, m.open().dates)
+			next.clock.Continue(successor.open().start, successor.open().dates)
 		}
 	}
 	next.end, next.resumedAt, next.isResuming = start, start, true
@@ -268,6 +265,7 @@ func (l *Ladder) observe(from *Muxer, fs []*mp4.Fragment) {
 	}
 	l.clock.Observe(l.end, time.Now())
 	if l.isResuming {
+		l.opt.resumed(false)
 		l.clock.SkipLoss(l.opt.maxClockGap())
 	}
 	l.isResuming = false
@@ -306,6 +304,9 @@ func (l *Ladder) numberAt(start time.Duration) int64 {
 			}
 		}
 		return m.segments[0].number - int64((m.segments[0].start-start+cellLead)/m.TargetDuration())
+	}
+	if l.opt.HasPlayers { // all muxers start after the same cutoff
+		return l.opt.Terms.Number
 	}
 	return l.opt.Terms.Number + int64(maxStartDuration/cellDuration) // a later muxer may reach further back
 }

@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
-	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/muxtest"
 )
 
 // An mp3Source provides numbered MP3 frames of 1152 samples at 48 kHz, one per packet.
@@ -49,7 +49,7 @@ func TestPackedMP3(t *testing.T) {
 	attrs, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\na=rtpmap:14 MPA/90000\r\n"))
 	proxytest.Must(t, err)
 	from := &mp3Source{all: 500}
-	made, err := mp4.New(from, attrs.Media)
+	made, err := muxtest.NewMP4(from, attrs.Media)
 	proxytest.Must(t, err)
 	f := made.Newest()
 	for made.Work(1000) {

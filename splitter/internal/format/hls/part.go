@@ -17,7 +17,8 @@ import (
 // then lies inside a frame, and a frame that outlasts its part is followed by fillers. The parts of a segment always
 // add up to its true duration.
 type partialSegment struct {
-	number   int // counted across segments, so the preload hint needs no segment number
+	number   int    // counted across segments, so the preload hint needs no segment number
+	tag      string // of the muxer that has made it
 	duration time.Duration
 	key      bool // it contains a keyframe
 	filler   bool // no frame starts in it; bytes is a fragment without samples, which the segment leaves out
@@ -87,7 +88,8 @@ func (m *Muxer) closePart() {
 // d, the difference is carried over to the next part.
 func (m *Muxer) cutPart(d time.Duration) {
 	open := m.open()
-	p, size := partialSegment{number: m.partCount, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}, 0
+	p := partialSegment{number: m.partCount, tag: m.tag, duration: d, key: m.hasPendingKey(), filler: len(m.pending) == 0}
+	size := 0
 	for _, f := range m.pending {
 		size += len(f.Bytes)
 	}

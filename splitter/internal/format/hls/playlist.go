@@ -137,7 +137,7 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, k playlist
 		p.PartTarget, p.PartHoldBack, p.Reports = m.continuity.Part+margin, m.partHoldBack(open), m.reports(s, r)
 	}
 	if low && !s.hidesOpen && !k.isFinal {
-		p.PreloadHint = m.fileName(r, "part", s.partCount(), extension(init))
+		p.PreloadHint = m.fileName(fileID{r, "part", s.partCount(), m.tag}, extension(init))
 	}
 	if !low || s.hidesOpen || len(open.parts) == 0 {
 		listed = listed[:len(listed)-1]
@@ -176,8 +176,9 @@ func (m *Muxer) renderPlaylist(s *playlistSnapshot, listed []segment, k playlist
 func (m *Muxer) describeSegment(g, previous *segment, r rendition, init *mp4.InitSegment) manifest.Segment {
 	start, hasMedia := g.startOf(r)
 	entry := manifest.Segment{
-		URI: m.fileName(r, "seg", g.number, extension(init)), Duration: g.duration, Date: g.date.Add(start),
-		IsDiscontinuity: g.discontinuities != previous.discontinuities, IsGap: g.isGap || !hasMedia,
+		URI: m.fileName(fileID{r, "seg", g.number, g.tag}, extension(init)), Duration: g.duration,
+		Date: g.date.Add(start), IsDiscontinuity: g.discontinuities != previous.discontinuities,
+		IsGap: g.isGap || !hasMedia,
 	}
 	if g.initNumber != previous.initNumber || r.isJoined() && g != previous {
 		entry.Init = m.initName(g, r, init)
@@ -188,7 +189,7 @@ func (m *Muxer) describeSegment(g, previous *segment, r rendition, init *mp4.Ini
 func (m *Muxer) describeParts(g *segment, r rendition, init *mp4.InitSegment) []manifest.Part {
 	parts, isIndependent := make([]manifest.Part, len(g.parts)), r != muxed && r != videoOnly
 	for i, p := range g.parts {
-		uri := m.fileName(r, "part", int64(p.number), extension(init))
+		uri := m.fileName(fileID{r, "part", int64(p.number), p.tag}, extension(init))
 		parts[i] = manifest.Part{URI: uri, Duration: p.duration, IsIndependent: p.key || isIndependent, IsGap: g.isGap}
 	}
 	return parts
@@ -240,15 +241,26 @@ func (m *Muxer) initName(g *segment, r rendition, init *mp4.InitSegment) string 
 		return ""
 	}
 	if r.isJoined() {
-		return m.fileName(r, "init", g.number, ".mp4")
+		return m.fileName(fileID{r, "init", g.number, ""}, ".mp4")
 	}
-	return m.fileName(r, "init", int64(g.initNumber), ".mp4")
+	return m.fileName(fileID{r, "init", int64(g.initNumber), ""}, ".mp4")
 }
 
-// fileName returns the URI of an init segment, segment or part.
-func (m *Muxer) fileName(r rendition, kind string, number int64, extension string) string {
-	digits := strconv.AppendInt(make([]byte, 0, 20), number, 10)
-	return Prefix + m.id + r.suffix() + "_" + kind + string(digits) + extension + m.query()
+// A fileID identifies an init segment, segment or part of a muxer.
+type fileID struct {
+	rendition
+	kind   string // "init", "seg" or "part"
+	number int64
+	tag    string
+}
+
+// fileName returns the URI of a file.
+func (m *Muxer) fileName(f fileID, extension string) string {
+	last := strconv.AppendInt(make([]byte, 0, 32), f.number, 10)
+	if f.tag != "" {
+		last = append(append(last, '-'), f.tag...)
+	}
+	return Prefix + m.id + f.suffix() + "_" + f.kind + string(last) + extension + m.query()
 }
 
 // playlistURI returns the URI of a rendition's playlist. name is that of the muxed one.

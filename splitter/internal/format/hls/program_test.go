@@ -207,7 +207,7 @@ func TestReloadEndsWithOpenPart(t *testing.T) {
 	for b.play(7 * time.Second); b.now < 11*time.Second; b.play(b.now + frameInterval) {
 		check(true)
 	}
-	b.m.Seal()
+	b.m.Pause()
 	check(false)
 }
 

@@ -44,6 +44,13 @@ func (r *rates) measure(g *segment) {
 	r.further = further
 }
 
+// isTypical reports whether the open segment counts for the rates. One with a compressed GOP does not, unless the last
+// one had that too: a camera may stamp its frames in bursts.
+func (m *Muxer) isTypical() bool {
+	n := len(m.segments)
+	return !m.open().hasCatchUp || n < 2 || m.segments[n-2].hasCatchUp
+}
+
 // sizeOf returns the bytes that samples take in a fragment.
 func sizeOf(run mp4.TrackRun) int64 {
 	const trunEntrySize = 8
@@ -81,7 +88,11 @@ func frameRate(average time.Duration) float64 { return codec.RoundFrameRate(1 / 
 // restoreRates measures the segments of another process, given the peak of their muxed tracks and their frame rate.
 func (m *Muxer) restoreRates(peak int64, frameRate float64) {
 	m.rates.frameRate, m.rates.initNumber = frameRate, m.open().initNumber
-	for i := range m.segments {
+	for i := range len(m.segments) - 1 {
+		if known := m.segments[i].rates; known.total() > 0 { // it is from the last copy
+			m.rates.muxed, m.rates.further = known.muxed, known.further
+			continue
+		}
 		m.rates.measure(&m.segments[i])
 		m.rates.muxed[0] = max(peak-m.rates.muxed[1], peak/10)
 		m.segments[i].rates = m.rates

@@ -35,9 +35,9 @@ var (
 )
 
 // Index returns the multivariant playlist, which points to the media playlist called name. It waits until the muxer has
-// enough media for a new player.
+// a playlist.
 func (m *Muxer) Index(ctx context.Context, name string) (*Response, error) {
-	if _, err := m.wait(ctx, startTimeout, m.isReadyForNewPlayers); err != nil {
+	if _, err := m.waitReady(ctx); err != nil {
 		return nil, err
 	}
 	text, err := multivariant([]*Muxer{m}, name)
@@ -57,20 +57,20 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 	if k, ok := parsePlaylistName(name); ok {
 		return m.getPlaylist(ctx, s, k, query)
 	}
-	r, kind, number := m.parseFileName(name)
-	if r.isJoined() {
-		return m.joinedFile(ctx, s, r, kind, number)
+	f := m.parseFileName(name)
+	if f.isJoined() {
+		return m.joinedFile(ctx, s, f)
 	}
-	if kind == "part" && number == s.partCount() { // the preload hint
+	if isHint := f == (fileID{f.rendition, "part", s.partCount(), m.tag}); isHint {
 		if s, err = m.wait(ctx, m.blockTimeout(),
-			func(s *playlistSnapshot) bool { return s.partCount() > number }); err != nil {
+			func(s *playlistSnapshot) bool { return s.partCount() > f.number }); err != nil {
 			return nil, err
 		}
 	}
-	if err := s.awaitDerived(ctx, r, kind, number); err != nil {
+	if err := s.awaitDerived(ctx, f.rendition, f.kind, f.number); err != nil {
 		return nil, err
 	}
-	if a := m.file(ctx, s, r, kind, number); a != nil {
+	if a := m.file(ctx, s, f); a != nil {
 		a.Keeps = 2 * m.blockTimeout()
 		return a, nil
 	}
@@ -95,19 +95,21 @@ func (m *Muxer) FinalPlaylist(ctx context.Context, name string) (*Response, erro
 	return m.getPlaylist(ctx, s, k, nil)
 }
 
-// parseFileName splits the name of one of this muxer's files. kind is "" for any other name.
-func (m *Muxer) parseFileName(name string) (r rendition, kind string, number int64) {
+// parseFileName is the inverse of fileName. It returns the zero value for any other name.
+func (m *Muxer) parseFileName(name string) (f fileID) {
 	rest, ours := strings.CutPrefix(name, Prefix+m.id+"_")
 	rest, _, _ = strings.Cut(rest, ".")
 	if key, after, hasKey := strings.Cut(rest, "_"); hasKey {
-		r, rest = rendition(key), after
+		f.rendition, rest = rendition(key), after
 	}
-	kind = strings.TrimRight(rest, "0123456789")
-	number, err := strconv.ParseInt(rest[len(kind):], 10, 64)
+	rest, f.tag, _ = strings.Cut(rest, "-")
+	f.kind = strings.TrimRight(rest, "0123456789")
+	number, err := strconv.ParseInt(rest[len(f.kind):], 10, 64)
 	if !ours || err != nil {
-		return muxed, "", 0
+		return fileID{}
 	}
-	return r, kind, number
+	f.number = number
+	return f
 }
 
 func (m *Muxer) getPlaylist(
@@ -132,6 +134,9 @@ func (m *Muxer) getPlaylist(
 	text := m.playlist(s, k)
 	if text == nil {
 		return nil, ErrNotFound
+	}
+	if number := s.open().number + 1; number > m.served.Load() && !s.ended {
+		m.served.Store(number)
 	}
 	a.Pieces = [][]byte{text}
 	return a, nil
@@ -173,18 +178,18 @@ func (m *Muxer) TargetDuration() time.Duration {
 	return time.Duration(m.continuity.Segment) * time.Second
 }
 
-// file returns the init segment, segment or part of a rendition with the given number, or nil.
-func (m *Muxer) file(ctx context.Context, s *playlistSnapshot, r rendition, kind string, number int64) *Response {
+// file returns an init segment, segment or part, or nil.
+func (m *Muxer) file(ctx context.Context, s *playlistSnapshot, f fileID) *Response {
 	for i := range s.segments {
 		g := &s.segments[i]
-		switch part := g.partIndex(number); {
-		case !g.has(r):
-		case kind == "init" && number == int64(g.initNumber):
-			return g.initFile(r)
-		case kind == "seg" && number == g.number && g != s.open():
-			return m.segmentFile(ctx, g, r)
-		case kind == "part" && part >= 0:
-			return m.partFile(ctx, g, r, part)
+		switch part := g.partIndex(f.number); {
+		case !g.has(f.rendition):
+		case f.kind == "init" && f.number == int64(g.initNumber):
+			return g.initFile(f.rendition)
+		case f == fileID{f.rendition, "seg", g.number, g.tag} && g != s.open():
+			return m.segmentFile(ctx, g, f.rendition)
+		case f.kind == "part" && part >= 0 && f.tag == g.parts[part].tag:
+			return m.partFile(ctx, g, f.rendition, part)
 		}
 	}
 	return nil

@@ -15,8 +15,10 @@ const maxSeamLag = 500 * time.Millisecond
 // A Seam looks for the last keyframes of a sealed muxer in the flow of its successor. It compares bytes, since the two
 // may have sessions with unrelated timestamps. It is a frames.Sink.
 type Seam struct {
+	media.PlainSink
 	IsFound bool
 	Offset  time.Duration // moves the flow's times to the muxer's timeline
+	GOP     time.Duration // the longer of the muxer's last two
 
 	track     media.Track
 	keys      []media.Frame  // the last of each part, newest first, back to one that the flow must have had
@@ -24,13 +26,13 @@ type Seam struct {
 	candidate *time.Duration // the offset by the latest match
 }
 
-// Seam returns a Seam for the muxer's first track. It finds nothing unless m has been resumed, and is recorded.
+// Seam returns a Seam for the muxer's first track. It finds nothing unless m has been resumed.
 func (m *Muxer) Seam(t media.Track) Seam {
 	s := Seam{track: t}
-	if m == nil || !m.isResuming || !m.opt.IsRecorded {
+	if m == nil || !m.isResuming {
 		return s
 	}
-	s.end = m.End()
+	s.end, s.GOP = m.End(), max(m.gops[0], m.gops[1])
 	for _, g := range slices.Backward(m.segments) {
 		for _, p := range slices.Backward(g.parts) {
 			key, pts := g.init.SplitTracks(p.bytes)[0].LastKey()
@@ -65,7 +67,8 @@ func (s *Seam) WriteFrame(f *media.Frame) {
 // Continue declares that the fragments will be moved by the offset of the muxer's Seam. The muxer then goes on with the
 // first frame that it lacks, and without a discontinuity. So does the audio of its ladder.
 func (m *Muxer) Continue() {
-	m.isSeamless, m.audioSeam = true, newAudioSeam(m.segments)
+	m.opt.resumed(true)
+	m.awaitSeam()
 	if l := m.ladder; l != nil && l.isResuming {
 		l.isResuming, l.discontinuity, l.resumedAt = false, l.discontinuity-1, 0
 		for _, o := range l.Members() {
@@ -76,19 +79,36 @@ func (m *Muxer) Continue() {
 	}
 }
 
+// awaitSeam makes the muxer drop the frames that its window has.
+func (m *Muxer) awaitSeam() {
+	m.isSeamless = true
+	m.audioSeam, m.videoSeam = newAudioSeam(m.segments), videoSeam{}
+	for _, g := range slices.Backward(m.segments) {
+		if video := framesOf(g.init, media.Video, g.media()...); video != nil {
+			m.videoSeam.last = video[len(video)-1].Data
+			return
+		}
+	}
+}
+
+// A videoSeam checks that a successor's first new frame follows the window's last. Times do not prove that: two edges
+// may switch to another encoder at different frames, and a decoder fails at a frame whose references are missing.
+type videoSeam struct {
+	last      []byte
+	isReached bool // the latest repeat was that frame
+}
+
 // crossSeam returns the fragments that the sealed muxer has not had. If the first one cannot continue its last GOP,
 // the muxer resumes at a keyframe after all.
 func (m *Muxer) crossSeam(fs []*mp4.Fragment) []*mp4.Fragment {
 	for i, f := range fs {
-		hole, init := f.Begins-m.End(), m.open().init
 		if !m.isRepeat(f) {
 			m.isSeamless = false
-			if hole < max(f.Lasts, maxOverlap) && bytes.Equal(f.Head.Bytes, init.Bytes) {
-				m.replaceInit(init, f.Head)
-				m.startMemberSegment(f)
-				m.open().endsAtKey = !f.Key
-			}
+			m.continueWith(f)
 			return fs[i:]
+		}
+		if video := framesOf(f.Head, media.Video, f.Bytes); video != nil {
+			m.videoSeam.isReached = isSameData(video[len(video)-1].Data, m.videoSeam.last)
 		}
 		if f.Key {
 			m.lastKey = f.Begins
@@ -96,6 +116,37 @@ func (m *Muxer) crossSeam(fs []*mp4.Fragment) []*mp4.Fragment {
 		}
 	}
 	return nil
+}
+
+// continueWith prepares the open segment for the first fragment after the seam.
+func (m *Muxer) continueWith(f *mp4.Fragment) {
+	hole, init := f.Begins-m.End(), m.open().init
+	isDecodable := f.Key || m.videoSeam.isReached || m.open().isGap // after a gap, the muxer waits for a keyframe
+	m.videoSeam = videoSeam{}
+	if !isDecodable {
+		m.breakAt(f.Begins)
+		return
+	}
+	if !bytes.Equal(f.Head.Bytes, init.Bytes) {
+		return
+	}
+	m.replaceInit(init, f.Head)
+	if !m.isResuming || hole >= max(f.Lasts, maxOverlap) {
+		return
+	}
+	isEmpty := len(m.open().parts) == 0
+	if isEmpty && hole.Abs() >= timeResolution {
+		m.startMemberSegment(f)
+	}
+	m.isResuming, m.open().endsAtKey = false, isEmpty && !f.Key
+}
+
+// breakAt makes the muxer go on with its next keyframe, after a discontinuity in all of its ladder.
+func (m *Muxer) breakAt(at time.Duration) {
+	m.isResuming = true
+	if l := m.ladder; l != nil && l.discontinuity == m.open().discontinuities {
+		l.discontinuity, l.resumedAt = l.discontinuity+1, at
+	}
 }
 
 // isRepeat reports whether the sealed muxer has had f. Without video, joinAudio has left nothing of such a fragment.
@@ -139,16 +190,21 @@ func newAudioSeam(sealed []segment) *audioSeam {
 // collect takes the new audio of f. Times decide only until the data has matched, since each packager may have moved
 // the audio by over half a frame.
 func (s *audioSeam) collect(f *mp4.Fragment) {
-	// The header and the CRC of a FLAC frame depend on its number.
-	body := func(b []byte) []byte { return b[max(0, len(b)-128):max(0, len(b)-2)] }
 	for _, x := range framesOf(f.Head, media.Audio, f.Bytes) {
 		switch step := x.PTS - s.last.PTS; {
-		case step.Abs() < s.distance && bytes.Equal(body(x.Data), body(s.last.Data)):
+		case step.Abs() < s.distance && isSameData(x.Data, s.last.Data):
 			s.distance, s.pending = step.Abs(), nil
 		case s.distance < maxSeamLag || step > x.Duration/2:
 			s.pending = append(s.pending, x)
 		}
 	}
+}
+
+// isSameData compares the ends of two frames. A flow may prepend parameter sets, and the header and the CRC of a FLAC
+// frame depend on its number.
+func isSameData(a, b []byte) bool {
+	end := func(b []byte) []byte { return b[max(0, len(b)-128):max(0, len(b)-2)] }
+	return bytes.HasSuffix(end(a), end(b)) || bytes.HasSuffix(end(b), end(a))
 }
 
 // newFrames returns the pending frames, or nil while a nearer match may follow, as in a steady tone.

@@ -24,18 +24,19 @@ func numberedFrames(from, to, period int, zero time.Duration) (all []*media.Fram
 	return all
 }
 
+var seamInit = mp4.InitSegmentOf(&mp4.TrackConfig{Track: media.VideoTrack(media.H264), CodecString: "avc1.64001F"})
+
 func addFrames(m *Muxer, all []*media.Frame, offset time.Duration) {
-	init := mp4.InitSegmentOf(&mp4.TrackConfig{Track: media.VideoTrack(media.H264), CodecString: "avc1.64001F"})
 	for _, f := range all {
 		var b mp4.FragmentBuilder
 		b.StartTrack(1, int64((f.PTS+offset)*9/100_000))
 		b.Add(f.Data, 3600, 0, f.IsKey)
-		m.Add(&mp4.Fragment{Head: init, Key: f.IsKey, Begins: f.PTS + offset, Lasts: seamFrame, Bytes: b.Fragment(1)})
+		m.Add(&mp4.Fragment{Head: seamInit, Key: f.IsKey, Begins: f.PTS + offset, Lasts: seamFrame, Bytes: b.Fragment(1)})
 	}
 }
 
 // Wherever a muxer is sealed, and whether the successor's flow is behind or a GOP ahead, the segments have each frame
-// once.
+// once, and start with keyframes.
 func TestSeamKeepsEveryFrame(t *testing.T) {
 	t.Parallel()
 	for sealedAt := 200; sealedAt < 250; sealedAt += 3 {
@@ -66,7 +67,7 @@ func TestSeamKeepsEveryFrame(t *testing.T) {
 					midGOP++
 				}
 			}
-			if !bytes.Equal(got, want) || next.open().discontinuities != 0 || midGOP > 1 {
+			if !bytes.Equal(got, want) || next.open().discontinuities != 0 || midGOP > 0 {
 				t.Errorf("sealed at %d, %+v:\n%s", sealedAt, c, get(t, next, StandardPlaylist))
 			}
 		}

@@ -11,8 +11,9 @@ import (
 // A segment is a list of parts. It starts with a keyframe, unless a duration or byte limit forced the cut.
 type segment struct {
 	number          int64
-	discontinuities int64 // discontinuity sequence number
-	initNumber      int   // number of its init segment
+	tag             string // of the muxer that has completed it
+	discontinuities int64  // discontinuity sequence number
+	initNumber      int    // number of its init segment
 	init            *mp4.InitSegment
 	program         *mp4.Program // of its last fragment; may be nil
 	start           time.Duration
@@ -23,6 +24,7 @@ type segment struct {
 	isGap           bool             // it has only fillers; see FillGap
 	isRefresh       bool             // that keyframe is only an intra refresh
 	endsAtKey       bool             // it has the rest of a GOP that another muxer has begun
+	hasCatchUp      bool             // it has a GOP with compressed timestamps; see flow.StartInstant
 	parts           []partialSegment // append only, because states share it
 	dates           timeline.Span
 	date            time.Time // of media time 0 in playlists: dates.Zero, unless Options.Date is set
@@ -74,7 +76,7 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 			m.extendPart(hole)
 		}
 		isForced := edge || m.isFull(f) || m.splices.cutsAt(f)
-		if isForced || (!m.skipsCuts && m.shouldEndSegment(f, startsCell)) {
+		if isForced || m.shouldEndSegment(f, startsCell) {
 			m.startSegment(f, false, false)
 		}
 	}
@@ -82,6 +84,9 @@ func (m *Muxer) addFragment(f *mp4.Fragment, edge bool) {
 		f.Bytes = f.StartBytes()
 	}
 	m.open().program = f.Program
+	if f.Head.HasVideo() && f.Lasts < timeResolution {
+		m.open().hasCatchUp = true
+	}
 	m.splices.apply(f, m.open())
 	if f.Key {
 		m.lastKey, m.gops = f.Begins, [2]time.Duration{f.Begins - m.lastKey, m.gops[0]}
@@ -150,10 +155,13 @@ func (m *Muxer) recentGOP() (longer time.Duration) {
 	return longer
 }
 
+// isCutting reports whether the muxer has an open segment that it may extend.
+func (m *Muxer) isCutting() bool { return m.segments != nil && !m.isSealed && !m.opt.IsStandby }
+
 // Pause completes the open segment, so that players get the last frames of a source that has stopped. It must not be
 // called concurrently with Add, which may follow.
 func (m *Muxer) Pause() {
-	if m.segments == nil || m.elapsed() < timeResolution {
+	if !m.isCutting() || m.elapsed() < timeResolution {
 		return
 	}
 	m.startSegment(&mp4.Fragment{Head: m.open().init, Begins: m.End()}, false, false)
@@ -170,10 +178,11 @@ func (m *Muxer) startSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 	}
 	m.closePart()
 	last := m.open()
+	last.tag = m.tag
 	whole := m.clock.Span(last.start, last.duration)
 	last.dates.Stretch, last.dates.Overlap, last.dates.Knots = whole.Stretch, whole.Overlap, whole.Knots
-	m.rates.measure(last)
-	if !m.isSealed { // or else the segment has fewer frames than frameCount says
+	if m.isTypical() {
+		m.rates.measure(last)
 		m.rates.countFrames(last, m.frameCount)
 	}
 	last.rates = m.rates
@@ -196,7 +205,7 @@ func (m *Muxer) appendSegment(f *mp4.Fragment, discontinuity, newInit bool) {
 		s.discontinuities++
 	}
 	if newInit {
-		s.initNumber++
+		s.initNumber = m.nextInit(s.initNumber)
 	}
 	m.place(&s, last, f)
 	m.segments = append(m.segments, s)

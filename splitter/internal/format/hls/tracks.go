@@ -48,6 +48,9 @@ func (g *segment) export() Segment {
 	}
 }
 
+// Window returns Options.Window.
+func (m *Muxer) Window() time.Duration { return m.opt.Window }
+
 // WaitSegment waits until a segment after the given number is complete.
 func (m *Muxer) WaitSegment(ctx context.Context, number int64) error {
 	_, err := m.wait(ctx, m.blockTimeout(), func(s *playlistSnapshot) bool {

@@ -116,7 +116,7 @@ func (p *Packager) PadAudio(until time.Duration) (ok bool) {
 	return true
 }
 
-// Finish implements frames.Finisher. With video, the last frame has taken the pending audio along.
+// Finish implements frames.Sink. With video, the last frame has taken the pending audio along.
 func (p *Packager) Finish() {
 	if p.video == nil {
 		p.publishAudio()

@@ -141,8 +141,7 @@ func (v *audioFormat) g711(decode func([]byte) []byte) *audioFormat {
 	return v.setConfig("fLaC", channels, audioentry.FLAC(flacStreamInfo(rate, channels), rate, channels))
 }
 
-// rawCodecString is the codec string of raw audio. No manifest has it, except at edges of earlier releases. Those know
-// that browsers lack this private object type, and also offer the video alone.
+// rawCodecString is the codec string of raw audio. It is a private object type, which no manifest has.
 const rawCodecString = "mp4a.DD"
 
 func (v *audioFormat) raw(r *media.RawAudio) *audioFormat {

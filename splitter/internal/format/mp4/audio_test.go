@@ -52,7 +52,7 @@ func TestMP3OnlyWithoutVideo(t *testing.T) {
 	}
 	s, err := sdp.Parse([]byte(h264SDP + mp3SDP))
 	proxytest.Must(t, err)
-	p, err := New(c, s.Media)
+	p, err := newFed(c, s.Media)
 	proxytest.Must(t, err)
 	if p.audio != nil {
 		t.Error("MP3 was packaged next to video")

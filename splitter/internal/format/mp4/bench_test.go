@@ -21,7 +21,7 @@ func BenchmarkPackage(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		c.Next = 0
-		p, err := New(c, c.Media)
+		p, err := newFed(c, c.Media)
 		if err != nil {
 			b.Fatal(err)
 		}

@@ -12,12 +12,13 @@ import (
 
 	"weir/proxy/format/sdp"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/media/frames/framestest"
 )
 
 // packageAll returns the MP4 stream that a viewer of src receives.
-func packageAll(t testing.TB, src PacketReader, media []sdp.Media) (file []byte) {
+func packageAll(t testing.TB, src framestest.PacketReader, media []sdp.Media) (file []byte) {
 	t.Helper()
-	p, err := New(src, media)
+	p, err := newFed(src, media)
 	proxytest.Must(t, err)
 	begin := p.tracker.Newest()
 	for p.Work(1000) {

@@ -6,7 +6,6 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/media"
-	"weir/splitter/internal/media/frames"
 )
 
 // FuzzVideoParams checks that any parameter sets that parse also yield a track configuration.
@@ -17,7 +16,7 @@ func FuzzVideoParams(f *testing.F) {
 			rtp.H264: {append([]byte{0x67}, set...), {0x68, 1}},
 			rtp.H265: {{0x40, 1}, append([]byte{0x42, 1}, set...), {0x44, 1}},
 		} {
-			if l, err := frames.ParseVideoParams(codec, sets); err == nil {
+			if l, err := media.ParseVideoParams(codec, sets); err == nil {
 				videoConfig(l, 90000)
 			}
 		}

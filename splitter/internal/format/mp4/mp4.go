@@ -17,7 +17,6 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
-	"weir/splitter/internal/format/standalone"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/backlog"
 	"weir/splitter/internal/media/codec"
@@ -29,13 +28,14 @@ var ErrTracks = errors.New("no H.264, H.265, AV1, VP9, AAC, MPEG audio, Opus or 
 // A Packager turns the frames of one flow into fragments. WriteFrame and Close must not be called concurrently. The
 // other methods are safe for concurrent use.
 type Packager struct {
+	media.PlainSink
 	video *videoTrack  // nil for an audio-only stream
 	audio *audioTrack  // nil for a video-only stream
 	init  *InitSegment // nil until the codec configuration is known
 
 	program *programWriter // nil unless NewProgramPackager has made the packager
 	startup *startupBuffer // nil once the output has started
-	omitted *media.Track   // the main video or audio if the output lacks its content, or nil
+	omitted *media.Track   // the main audio if the output lacks its content, or nil
 
 	start time.Duration // see StartAt
 	shift time.Duration // added to all decode times
@@ -44,9 +44,6 @@ type Packager struct {
 
 	tail    *Fragment
 	tracker *backlog.LiveEdgeTracker[Fragment]
-
-	src    PacketReader // set by New, like reader
-	reader *standalone.Reader
 }
 
 // NewPackager returns a packager for a flow with the given tracks.
@@ -68,7 +65,6 @@ func newPackager(tracks []media.Track, lastResort *media.Track) (*Packager, erro
 	}
 	switch {
 	case p.video == nil:
-		p.omitted = media.Select(tracks, media.Video, media.Any)
 		p.audio.start(0)
 		if !p.audio.isDescribedByFrames() {
 			p.init = InitSegmentOf(new(p.audio.TrackConfig))

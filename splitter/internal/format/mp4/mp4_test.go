@@ -110,7 +110,7 @@ func videoDuration(t testing.TB, file []byte, i int) uint32 {
 func TestStart(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-an")
-	p, err := New(c, c.Media)
+	p, err := newFed(c, c.Media)
 	proxytest.Must(t, err)
 	early := make(chan *Fragment)
 	go func() { early <- p.Start(t.Context()) }()

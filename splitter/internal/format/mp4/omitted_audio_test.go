@@ -19,7 +19,7 @@ func TestTypeNamesOmittedAudio(t *testing.T) {
 	f := func(encoding, want string) {
 		t.Helper()
 		r.Next, r.Media[1].Encoding = 0, encoding
-		p, err := New(&r.Clip, r.Media)
+		p, err := newFed(&r.Clip, r.Media)
 		proxytest.Must(t, err)
 		for p.Work(1000) {
 		}

@@ -19,7 +19,7 @@ func TestOutageCostsNoAudio(t *testing.T) {
 	p, err := NewProgramPackager(tracks)
 	proxytest.Must(t, err)
 	sets := [][]byte{[]byte("\x67\x42\xc0\x1e\x95\xa7\x90"), []byte("\x68\xce\x38\x80")}
-	params, err := frames.ParseVideoParams(rtp.H264, sets)
+	params, err := media.ParseVideoParams(rtp.H264, sets)
 	proxytest.Must(t, err)
 	last, audio := p.Newest(), frames.AudioParamsOf(&tracks[1])
 	for _, at := range []time.Duration{time.Second, 9 * time.Second} {

@@ -111,7 +111,7 @@ func hasDerived(t *media.Track, all []media.Track) bool {
 	return slices.ContainsFunc(all, func(o media.Track) bool { return o.IsDerived && o.OriginalID() == t.ID })
 }
 
-// TakesPromises reports whether the frames of derived tracks may have a promise instead of their data.
+// TakesPromises implements frames.Sink.
 func (p *Packager) TakesPromises() bool { return p.program != nil }
 
 // isOnRequest returns ProgramTrack.IsOnRequest for one of all tracks.
@@ -121,7 +121,7 @@ func isOnRequest(t *media.Track, all []media.Track) bool {
 	return t.IsDerived && !slices.ContainsFunc(media.Unplayable(originals(all), plays), isAlike)
 }
 
-// AddTracks implements frames.TrackAdder. Only a packager from NewProgramPackager takes further tracks.
+// AddTracks implements frames.Sink. Only a packager from NewProgramPackager takes further tracks.
 func (p *Packager) AddTracks(all []media.Track) (added []media.Track) {
 	w := p.program
 	if w == nil {

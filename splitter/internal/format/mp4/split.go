@@ -8,7 +8,6 @@ import (
 
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/media/timeline"
 )
 
@@ -141,7 +140,7 @@ func (r *TrackRun) Span() (at, length int64) {
 		return 0, 0
 	}
 	at = r.dts + int64(r.samples[0].ptsOffset)
-	for when, i := r.dts, 0; i < min(len(r.samples), frames.MaxReorderDepth+1); i++ {
+	for when, i := r.dts, 0; i < min(len(r.samples), media.MaxReorderDepth+1); i++ {
 		at = min(at, when+int64(r.samples[i].ptsOffset))
 		when += int64(r.samples[i].duration)
 	}

@@ -17,7 +17,7 @@ func TestSplitTracks(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "3", "-x264-params", "b-adapt=0", "-g",
 		"25", "-c:a", "aac")
-	p, err := New(c, c.Media)
+	p, err := newFed(c, c.Media)
 	proxytest.Must(t, err)
 	begin := p.tracker.Newest()
 	for p.Work(1000) {
@@ -57,7 +57,7 @@ func TestSnapshot(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			c := cliptest.Encode(t, description, args...)
-			p, err := New(c, c.Media)
+			p, err := newFed(c, c.Media)
 			proxytest.Must(t, err)
 			for p.Work(1000) {
 			}

@@ -28,7 +28,7 @@ var (
 
 // An audioConfig is what an SDP says about an audio track.
 type audioConfig struct {
-	codec          frames.AudioCodec
+	codec          media.Codec
 	rate, channels int
 	aac            string // the AudioSpecificConfig
 	isMP2          bool
@@ -109,8 +109,8 @@ func adtsSize(_ *audioParserState, b []byte) int {
 func parseADTS(p *audioParserState, frame []byte) {
 	before := p.adts
 	p.frames, p.samples = p.adts.Split(p.frames, frame), 1024
-	if a := &p.adts; *a != before || p.config.codec != frames.AAC {
-		p.config = audioConfig{frames.AAC, a.SampleRate(), a.Channels(), string(a.Config()), false}
+	if a := &p.adts; *a != before || p.config.codec != media.AAC {
+		p.config = audioConfig{media.AAC, a.SampleRate(), a.Channels(), string(a.Config()), false}
 	}
 	if p.config.channels == 0 {
 		clear(p.frames)
@@ -133,7 +133,7 @@ func parseLATM(p *audioParserState, frame []byte) {
 	p.frames, _ = p.latm.Split(p.frames, frame[3:])
 	if config := p.latm.Config; config != nil && p.config.aac != string(config) {
 		c, _ := codec.ParseAACConfig(config)
-		p.config = audioConfig{frames.AAC, c.SampleRate, codec.AACChannels(&c), string(config), false}
+		p.config = audioConfig{media.AAC, c.SampleRate, codec.AACChannels(&c), string(config), false}
 		p.samples = codec.AACFrameSamples(&c)
 		p.adts, _ = codec.ADTSOf(config)
 	}
@@ -149,7 +149,7 @@ func mpegSize(_ *audioParserState, b []byte) int {
 
 func parseMPEG(p *audioParserState, frame []byte) {
 	h, _ := frames.MPEGHeader(frame)
-	p.config = audioConfig{codec: frames.MPEG, rate: h.Rate, isMP2: h.Layer < 3}
+	p.config = audioConfig{codec: media.MPEGAudio, rate: h.Rate, isMP2: h.Layer < 3}
 	p.frames, p.samples = append(p.frames, frame), h.Samples
 }
 
@@ -185,9 +185,9 @@ func parseAC3(p *audioParserState, frame []byte) {
 		p.syncframes++
 		return
 	}
-	p.config = audioConfig{codec: frames.AC3, rate: h.Rate, channels: h.Channels()}
+	p.config = audioConfig{codec: media.AC3, rate: h.Rate, channels: h.Channels()}
 	if p.frames, p.samples = append(p.frames, frame), h.Samples; h.IsEnhanced() {
-		p.config.codec = frames.EAC3
+		p.config.codec = media.EAC3
 	}
 	p.syncframes = 0
 	for ok := true; ok; h, ok = codec.ParseAC3(frame) {
@@ -228,7 +228,7 @@ func parseOpusHeader(b []byte) (headerLen, size int) {
 
 func parseOpus(p *audioParserState, frame []byte) {
 	headerLen, _ := parseOpusHeader(frame)
-	p.config, p.samples = audioConfig{codec: frames.Opus, rate: 48000}, frames.OpusTicks(frame[headerLen:])
+	p.config, p.samples = audioConfig{codec: media.Opus, rate: 48000}, frames.OpusTicks(frame[headerLen:])
 	p.frames = append(p.frames, frame[headerLen:])
 }
 

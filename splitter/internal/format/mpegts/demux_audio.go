@@ -7,24 +7,23 @@ import (
 
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 // The formats that the demuxer supports.
 var (
 	h264Format      = &streamFormat{Track: media.VideoTrack(media.H264)}
 	h265Format      = &streamFormat{Track: media.VideoTrack(media.H265)}
-	adtsFormat      = newAudioFormat(frames.AAC, adtsFraming)
-	latmFormat      = newAudioFormat(frames.AAC, latmFraming)
-	mpegAudioFormat = newAudioFormat(frames.MPEG, mpegFraming)
-	ac3Format       = newAudioFormat(frames.AC3, ac3Framing)
-	eac3Format      = newAudioFormat(frames.EAC3, ac3Framing)
-	opusFormat      = newAudioFormat(frames.Opus, opusFraming)
+	adtsFormat      = newAudioFormat(media.AAC, adtsFraming)
+	latmFormat      = newAudioFormat(media.AAC, latmFraming)
+	mpegAudioFormat = newAudioFormat(media.MPEGAudio, mpegFraming)
+	ac3Format       = newAudioFormat(media.AC3, ac3Framing)
+	eac3Format      = newAudioFormat(media.EAC3, ac3Framing)
+	opusFormat      = newAudioFormat(media.Opus, opusFraming)
 	dtsFormat       = newAudioFormat(media.DTS, dtsFraming) // only for ReadAll
 	unlabeledFormat = newAudioFormat("", adtsFraming)
 )
 
-func newAudioFormat(c frames.AudioCodec, f *audioFraming) *streamFormat {
+func newAudioFormat(c media.Codec, f *audioFraming) *streamFormat {
 	return &streamFormat{Track: media.Track{Kind: media.Audio, Codec: c, ClockRate: 90000}, framing: f}
 }
 
@@ -123,7 +122,7 @@ func (t *trackDemuxState) putAudio(put func(frame []byte, ticks int)) {
 // fit returns a frame in the form in which the announced track can carry it, or nil. Only AAC frames do not describe
 // their own layout and sample rate.
 func (a *audioDemuxState) fit(frame []byte) []byte {
-	isAAC := a.config.codec == frames.AAC
+	isAAC := a.config.codec == media.AAC
 	if frame == nil || isAAC && len(frame) > codec.MaxAACFrame {
 		return nil
 	}

@@ -67,17 +67,18 @@ type Demuxer struct {
 	// video track, and Language, Label and IsDefault for the first audio track.
 	Declared media.Track
 
-	sink     Sink
-	keepsAll bool          // the tracks include supplementary audio and sparse ones
-	pts, dts time.Duration // see Times
-	psi      psiParser
-	tracks   []*trackDemuxState
-	byPID    map[uint16]*trackDemuxState // the video and audio of the current PMT
-	sparse   []*trackDemuxState          // its sparse tracks, which may share a PID
-	external []*trackDemuxState          // see AddExternalTrack
-	session  *sdp.Session                // nil while probing
-	probed   int                         // bytes read while probing
-	held     []bufferedPacket            // output held back while probing
+	sink      Sink
+	trackSink TrackSink     // the same, or nil
+	keepsAll  bool          // the tracks include supplementary audio and sparse ones
+	pts, dts  time.Duration // see Times
+	psi       psiParser
+	tracks    []*trackDemuxState
+	byPID     map[uint16]*trackDemuxState // the video and audio of the current PMT
+	sparse    []*trackDemuxState          // its sparse tracks, which may share a PID
+	external  []*trackDemuxState          // see AddExternalTrack
+	session   *sdp.Session                // nil while probing
+	probed    int                         // bytes read while probing
+	held      []bufferedPacket            // output held back while probing
 
 	candidates []*trackDemuxState // sparse tracks that the PMT may have failed to announce
 
@@ -104,8 +105,8 @@ type bufferedPacket struct {
 
 // NewDemuxer returns a demuxer that delivers to a sink.
 func NewDemuxer(to Sink) *Demuxer {
-	_, keepsAll := to.(TrackSink)
-	return &Demuxer{sink: to, keepsAll: keepsAll}
+	trackSink, keepsAll := to.(TrackSink)
+	return &Demuxer{sink: to, trackSink: trackSink, keepsAll: keepsAll}
 }
 
 // Times returns the times of the frame whose packet is being delivered, since zero on the stream's clock. They continue
@@ -328,8 +329,8 @@ func (d *Demuxer) extendSDP(t *trackDemuxState) {
 }
 
 func (d *Demuxer) announceTracks() {
-	if to, ok := d.sink.(TrackSink); ok && d.session != nil {
-		to.SetTracks(d.session, d.timestamps(), duration(d.lastPTS-d.epochPTS))
+	if d.trackSink != nil && d.session != nil {
+		d.trackSink.SetTracks(d.session, d.timestamps(), duration(d.lastPTS-d.epochPTS))
 	}
 }
 

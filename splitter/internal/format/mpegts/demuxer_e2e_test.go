@@ -19,7 +19,6 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 // demuxFile returns the RTP packets of a transport stream file.
@@ -76,7 +75,7 @@ func encodeNoise(t *testing.T, args string) []byte {
 	return b
 }
 
-func audioFrames(t *testing.T, ts []byte) (c frames.AudioCodec, all [][]byte) {
+func audioFrames(t *testing.T, ts []byte) (c media.Codec, all [][]byte) {
 	t.Helper()
 	streams, err := ReadMain(0, ts)
 	if err != nil {
@@ -91,9 +90,9 @@ func audioFrames(t *testing.T, ts []byte) (c frames.AudioCodec, all [][]byte) {
 // The content decides the codec, whatever the PMT says and wherever PES packets end.
 func TestAudioIsDetectedByContent(t *testing.T) {
 	t.Parallel()
-	for args, want := range map[string]frames.AudioCodec{
-		"-f adts": frames.AAC, "-c:a aac -f latm": frames.AAC, "-f mp2": frames.MPEG, "-f ac3": frames.AC3,
-		"-f eac3": frames.EAC3,
+	for args, want := range map[string]media.Codec{
+		"-f adts": media.AAC, "-c:a aac -f latm": media.AAC, "-f mp2": media.MPEGAudio, "-f ac3": media.AC3,
+		"-f eac3": media.EAC3,
 	} {
 		es, first := encodeNoise(t, args), [][]byte(nil)
 		for _, id := range []byte{0x03, 0x0f, 0x11, 0x81, 0x87, 0x06} {

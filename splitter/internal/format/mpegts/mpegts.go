@@ -29,7 +29,6 @@ import (
 	"slices"
 	"time"
 
-	"weir/splitter/internal/format/standalone"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/backlog"
 )
@@ -40,6 +39,7 @@ var ErrTracks = errors.New("no track that MPEG-TS can carry")
 // A Packager turns the frames of one flow into bursts of TS packets. WriteFrame, Flush and Close must not be called
 // concurrently. The other methods are safe for concurrent use.
 type Packager struct {
+	media.PlainSink
 	// Gather is the minimum duration of a burst, except before a keyframe. Set it before the first frame. Long bursts
 	// are cheaper to send over TCP. A paced sender leaves it at 0, which gives one burst per frame.
 	Gather time.Duration
@@ -50,8 +50,6 @@ type Packager struct {
 
 	tail    *PacketBurst
 	tracker *backlog.LiveEdgeTracker[PacketBurst]
-
-	reader *standalone.Reader // set by New
 }
 
 // NewPackager returns a packager for a flow with the given tracks.
@@ -84,8 +82,8 @@ func (p *Packager) WriteFrame(f *media.Frame) {
 	}
 }
 
-// Flush publishes the packets of a flow that is already MPEG-TS. Call it when no more are waiting.
-func (p *Packager) Flush() { p.passthrough.flush() }
+// FlushFrames implements frames.Sink. It publishes the packets of a flow that is already MPEG-TS.
+func (p *Packager) FlushFrames() { p.passthrough.flush() }
 
 // Position returns the number of bytes that have been published.
 func (p *Packager) Position() int64 {

@@ -247,7 +247,7 @@ func readPCR(p []byte) time.Duration {
 func TestStart(t *testing.T) {
 	t.Parallel()
 	c := cliptest.Encode(t, h264SDP, "-c:v", "libx264", "-bf", "0", "-g", "10", "-an")
-	p, err := New(c, c.Media)
+	p, err := newFed(c, c.Media)
 	proxytest.Must(t, err)
 	early := make(chan *PacketBurst)
 	go func() { early <- p.Start(t.Context()) }()
@@ -282,7 +282,7 @@ func TestPassthrough(t *testing.T) {
 	}
 	c := cliptest.TransportStream(t, file)
 	var got []byte
-	p, err := New(c, c.Media)
+	p, err := newFed(c, c.Media)
 	proxytest.Must(t, err)
 	first := p.tracker.Newest()
 	for p.Work(1) {
@@ -313,7 +313,7 @@ func BenchmarkPackage(b *testing.B) {
 	b.ReportAllocs()
 	for b.Loop() {
 		c.Next = 0
-		p, err := New(c, c.Media)
+		p, err := newFed(c, c.Media)
 		if err != nil {
 			b.Fatal(err)
 		}
@@ -328,7 +328,7 @@ func TestGather(t *testing.T) {
 	c := cliptest.Encode(t, h264SDP+aacSDP, "-c:v", "libx264", "-bf", "0", "-g", "13", "-c:a", "aac")
 	f := func(gather time.Duration) (stream []byte, n, keys int) {
 		c.Next = 0
-		p, err := New(c, c.Media)
+		p, err := newFed(c, c.Media)
 		proxytest.Must(t, err)
 		p.Gather = gather
 		first := p.tracker.Newest()

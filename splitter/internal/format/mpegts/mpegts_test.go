@@ -13,7 +13,7 @@ import (
 // packageAll returns all bursts of a clip.
 func packageAll(t testing.TB, c *cliptest.Clip) (all []*PacketBurst) {
 	t.Helper()
-	p, err := New(c, c.Media)
+	p, err := newFed(c, c.Media)
 	proxytest.Must(t, err)
 	first := p.tracker.Newest()
 	for p.Work(1000) {

@@ -12,17 +12,18 @@ import (
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/radio"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
 )
 
 // A feeder is a live source that keeps no packet that has been read.
 type feeder struct {
-	source
+	cliptest.Clip
 	packetizers [2]frames.Packetizer
 }
 
 func newFeeder(t *testing.T, tracks ...track) *feeder {
-	return &feeder{source{cliptest.Clip{Media: describe(t, tracks...), First: make([]uint32, len(tracks))}},
+	return &feeder{cliptest.Clip{Media: describe(t, tracks...), First: make([]uint32, len(tracks))},
 		[2]frames.Packetizer{{Most: 60000}, {Most: 60000}}}
 }
 
@@ -34,7 +35,7 @@ func (f *feeder) send(track, ts int, prefix string, size int) {
 	if f.Media[track].Type == "video" {
 		f.packetizers[track].WriteNAL(rtp.H264, frame, uint32(ts), true, add)
 	} else {
-		f.packetizers[track].WriteAudio(frames.AAC, frame, uint32(ts), add)
+		f.packetizers[track].WriteAudio(media.AAC, frame, uint32(ts), add)
 	}
 }
 
@@ -94,13 +95,13 @@ func TestSlowViewerBacklogIsBounded(t *testing.T) {
 		}
 		t.Run("MP4, "+name, func(t *testing.T) {
 			f := newFeeder(t, h264)
-			p, err := mp4.New(f, f.Media)
+			p, err := NewMP4(f, f.Media)
 			proxytest.Must(t, err)
 			checkSlowViewer(t, 20, size, p, func() *mp4.Fragment { return p.Start(canceled()) }, sender(f))
 		})
 		t.Run("TS, "+name, func(t *testing.T) {
 			f := newFeeder(t, h264)
-			p, err := mpegts.New(f, f.Media)
+			p, err := NewTS(f, f.Media)
 			proxytest.Must(t, err)
 			p.Gather = 200e6
 			checkSlowViewer(t, 22, size, p, func() *mpegts.PacketBurst { return p.Start(canceled()) }, sender(f))
@@ -108,7 +109,7 @@ func TestSlowViewerBacklogIsBounded(t *testing.T) {
 	}
 	t.Run("radio at 6 Mbit/s", func(t *testing.T) {
 		f := newFeeder(t, track{kind: "audio", rtpmap: "MPEG4-GENERIC/96000/1", fmtp: "sizelength=13;indexlength=3"})
-		p, err := radio.New(f, f.Media, radio.Formats[".aac"])
+		p, err := newRadio(f, f.Media, ".aac")
 		proxytest.Must(t, err)
 		checkSlowViewer(t, 5, 8000, p, func() *radio.Chunk { return p.Start(canceled()) },
 			func(i int) { f.send(0, 1024*i, "", 8000) })
@@ -124,9 +125,9 @@ func TestMissingTrackIsBounded(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			a, b := newFeeder(t, h264, aac), newFeeder(t, h264, aac)
-			toMP4, err := mp4.New(a, a.Media)
+			toMP4, err := NewMP4(a, a.Media)
 			proxytest.Must(t, err)
-			toTS, err := mpegts.New(b, b.Media)
+			toTS, err := NewTS(b, b.Media)
 			proxytest.Must(t, err)
 			checkGrowth(t, 20, 6000, func(i int) {
 				for _, f := range []*feeder{a, b} {
@@ -146,7 +147,7 @@ func TestMissingTrackIsBounded(t *testing.T) {
 func TestPassthroughWithoutPATIsBounded(t *testing.T) {
 	ts := joinBursts(muxTS(*generate(t, 2, h264)))
 	c := cliptest.TransportStream(t, ts)
-	p, err := mpegts.New(c, c.Media)
+	p, err := NewTS(c, c.Media)
 	proxytest.Must(t, err)
 	p.Work(1 << 30)
 	c.Packets = cliptest.TransportStream(t, bytes.Repeat(mpegts.Null[:], 700)).Packets

@@ -92,13 +92,12 @@ func TestAACFormsInAllOutputs(t *testing.T) {
 // AV1 and VP9 are for MP4 only.
 func TestTrackErrors(t *testing.T) {
 	c := cliptest.Clip{Media: describe(t, track{kind: "video", rtpmap: "VP9/90000", fmtp: "x=y"}, ac3)}
-	p, err := mp4.New(&c, c.Media)
+	p, err := NewMP4(&c, c.Media)
 	proxytest.Must(t, err)
-	const want = "[VP9 video: waiting for a keyframe AC-3 audio: the codec is not supported in this format]"
-	if got := fmt.Sprint(p.TrackErrors()); got != want {
-		t.Errorf("got %s", got)
+	if got := fmt.Sprint(p.Errors()); got != "[VP9 video: waiting for a keyframe]" || len(p.Tracks()) != 1 {
+		t.Errorf("got %s with the tracks %v, want none for AC-3", got, p.Tracks())
 	}
-	if _, err := mpegts.New(&c, c.Media[:1]); !errors.Is(err, mpegts.ErrTracks) {
+	if _, err := NewTS(&c, c.Media[:1]); !errors.Is(err, mpegts.ErrTracks) {
 		t.Errorf("MPEG-TS with VP9: %v", err)
 	}
 }

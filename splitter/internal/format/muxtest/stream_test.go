@@ -18,7 +18,9 @@ import (
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/radio"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/media/frames/framestest"
 )
 
 func TestMain(m *testing.M) { proxytest.Main(m) }
@@ -82,7 +84,7 @@ func generate(t testing.TB, seconds int, tracks ...track) *cliptest.Clip {
 				c.Packets = append(c.Packets, cliptest.Packet{Track: i, At: at, Raw: bytes.Clone(pkt)})
 			}
 			if x.kind == "audio" {
-				codec := frames.AudioCodec(strings.ToUpper(m.Encoding))
+				codec := media.Codec(strings.ToUpper(m.Encoding))
 				w.WriteAudio(codec, []byte(x.key), c.First[i]+uint32(n*x.ticks), add)
 				continue
 			}
@@ -96,11 +98,6 @@ func generate(t testing.TB, seconds int, tracks ...track) *cliptest.Clip {
 	slices.SortStableFunc(c.Packets, func(a, b cliptest.Packet) int { return cmp.Compare(a.At, b.At) })
 	return c
 }
-
-// source is a clip with a constant ICY title.
-type source struct{ cliptest.Clip }
-
-func (*source) Title() string { return "a title" }
 
 // collect returns the items of a list from first on.
 func collect[T any](first *T, next func(*T) *T) (all []*T) {
@@ -119,7 +116,7 @@ func canceled() context.Context {
 
 // muxMP4 returns the fragments of a clip, and an HLS muxer that has none of them yet.
 func muxMP4(c cliptest.Clip) ([]*mp4.Fragment, *hls.Muxer) {
-	p, err := mp4.New(&c, c.Media)
+	p, err := NewMP4(&c, c.Media)
 	if err != nil {
 		return nil, nil
 	}
@@ -141,7 +138,7 @@ func fromStart[T any](work func(int) bool, start func(context.Context) *T, next 
 }
 
 func muxTS(c cliptest.Clip) []*mpegts.PacketBurst {
-	p, err := mpegts.New(&c, c.Media)
+	p, err := NewTS(&c, c.Media)
 	if err != nil {
 		return nil
 	}
@@ -155,8 +152,21 @@ func joinBursts(bursts []*mpegts.PacketBurst) (ts []byte) {
 	return ts
 }
 
+type fedRadio struct {
+	*radio.Packager
+	*framestest.Reader
+}
+
+func newRadio(src framestest.PacketReader, sections []sdp.Media, extension string) (*fedRadio, error) {
+	p, err := radio.NewPackager(media.Tracks(sections), radio.Formats[extension], func() string { return "a title" })
+	if err != nil {
+		return nil, err
+	}
+	return &fedRadio{p, framestest.NewReader(src, p)}, nil
+}
+
 func muxRadio(c cliptest.Clip, extension string) (file []byte) {
-	p, err := radio.New(&source{c}, c.Media, radio.Formats[extension])
+	p, err := newRadio(&c, c.Media, extension)
 	if err != nil {
 		return nil
 	}

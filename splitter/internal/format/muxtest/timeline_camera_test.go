@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"weir/proxy/format/rtp"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
 )
 
@@ -181,7 +182,7 @@ func (c *unsteadyCamera) audio() (all []cameraEvent) {
 	w, step := frames.Packetizer{Type: 96, Most: 100}, 1024/c.rates[1]/(1+c.drift[1])
 	for n := 0.0; n*step < c.length; n++ {
 		if _, paused := during(c.pauses[1], n*step); !paused {
-			w.WriteAudio(frames.AAC, []byte(captureTag(n*step)), c.timestamp(1, n*step), func(pkt []byte) {
+			w.WriteAudio(media.AAC, []byte(captureTag(n*step)), c.timestamp(1, n*step), func(pkt []byte) {
 				all = append(all, cameraEvent{at: (n + 1) * step, track: 1, pkt: bytes.Clone(pkt)})
 			})
 		}

@@ -29,7 +29,7 @@ func TestOggChain(t *testing.T) {
 	session, err := sdp.Parse([]byte("m=audio 0 RTP/AVP 96\r\na=rtpmap:96 opus/48000/2\r\n"))
 	proxytest.Must(t, err)
 	s := &opusSource{}
-	p, err := New(s, session.Media, Formats[".opus"])
+	p, err := newFed(s, session.Media, Formats[".opus"])
 	proxytest.Must(t, err)
 	x := p.tail
 	for _, s.title = range []string{"One", "", "Three"} {
@@ -104,7 +104,7 @@ func pageCRC(page []byte) (crc uint32) {
 func TestOggHeaderOfSurroundOpus(t *testing.T) {
 	session := proxytest.ParseSDP(t, "m=audio 0 RTP/AVP 96\r\na=rtpmap:96 multiopus/48000/3\r\n"+
 		"a=fmtp:96 num_streams=2;coupled_streams=1;channel_mapping=0,2,1\r\n")
-	p, err := New(&opusSource{}, session.Media, Formats[".opus"])
+	p, err := newFed(&opusSource{}, session.Media, Formats[".opus"])
 	proxytest.Must(t, err)
 	const want = "OpusHead\x01\x03\x38\x01\x80\xbb\x00\x00\x00\x00\x01\x02\x01\x00\x02\x01"
 	if !bytes.Contains(p.ogg.header, []byte(want)) {

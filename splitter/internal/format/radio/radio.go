@@ -18,7 +18,6 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
-	"weir/splitter/internal/format/standalone"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/backlog"
 	"weir/splitter/internal/media/frames"
@@ -74,6 +73,7 @@ const (
 // A Packager turns the audio of one flow into chunks. WriteFrame and Close must not be called concurrently. The other
 // methods are safe for concurrent use.
 type Packager struct {
+	media.PlainSink
 	// MaxChunk, unless it is 0, replaces the longest duration of a chunk. Set it before the first frame.
 	MaxChunk time.Duration
 
@@ -89,8 +89,6 @@ type Packager struct {
 
 	newest, start atomic.Pointer[Chunk]
 	trimmer       backlog.Trimmer[Chunk]
-
-	reader *standalone.Reader // set by New
 }
 
 // NewPackager returns a packager for the track that has the format's codec. title returns the now-playing title, or "".

@@ -46,24 +46,24 @@ func (s *mp3Source) Packet() ([]byte, int) {
 func (s *mp3Source) Title() string { return s.title }
 
 // advance generates and packages the given number of seconds.
-func (s *mp3Source) advance(p *Packager, seconds float64) {
+func (s *mp3Source) advance(p *fedPackager, seconds float64) {
 	s.available += int(seconds * framesPerSecond)
 	for p.Work(1000) {
 	}
 }
 
-func newMP3Source(t *testing.T) (*mp3Source, *Packager) {
+func newMP3Source(t *testing.T) (*mp3Source, *fedPackager) {
 	t.Helper()
 	session, err := sdp.Parse([]byte("v=0\r\nm=audio 0 RTP/AVP 14\r\n"))
 	proxytest.Must(t, err)
 	s := &mp3Source{}
-	p, err := New(s, session.Media, Formats[".mp3"])
+	p, err := newFed(s, session.Media, Formats[".mp3"])
 	proxytest.Must(t, err)
 	return s, p
 }
 
 // readAll returns the audio and the distinct titles from chunk x on.
-func readAll(p *Packager, x *Chunk) (all []byte, titles []string) {
+func readAll(p *fedPackager, x *Chunk) (all []byte, titles []string) {
 	for ; ; x = x.After() {
 		all, titles = append(all, x.Bytes...), append(titles, x.Title.Text)
 		if x == p.newest.Load() {

@@ -184,5 +184,10 @@ func statusError(code int) error {
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
 		reason = proxy.OriginDown
 	}
-	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("%w %d %s", live.ErrHTTPStatus, code, http.StatusText(code))}
+	return &proxy.Refusal{Reason: reason, Err: fmt.Errorf("%w %w", live.ErrHTTPStatus, httpStatus(code))}
 }
+
+// An httpStatus is the status code in the error of statusError.
+type httpStatus int
+
+func (s httpStatus) Error() string { return fmt.Sprintf("%d %s", int(s), http.StatusText(int(s))) }

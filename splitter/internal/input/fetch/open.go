@@ -89,6 +89,9 @@ func open(ctx context.Context, c *SourceHTTPClient, formats []StreamFormat, get 
 	if err != nil && !errors.Is(err, io.EOF) {
 		return nil, PreferTimeout(ctx, err)
 	}
+	if err := textfile.CheckEncoding(res.Head); err != nil {
+		return nil, live.BadSourcef("%v", err)
+	}
 	return nil, live.BadSourcef(
 		"unsupported format, want MPEG-TS, HLS, FLV, Icecast or SDP: the response starts with %.16q", res.Head)
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/format/cachecontrol"
 	"weir/splitter/internal/live"
 )
 
@@ -56,6 +57,9 @@ func OpenResponse(
 		if err == nil && o.OnVerdict != nil {
 			o.OnVerdict(verdictTTL(res.Header))
 		}
+		if err == nil && o.Feed != nil && o.Credential.Header() == nil { // the origin has served the edge itself
+			o.Feed.WaiveListenerChecks(cachecontrol.SharedLifetime(res.Header))
+		}
 		return res, body, err
 	}
 	if o.IsCheck {
@@ -73,6 +77,9 @@ func OpenResponse(
 	reason := refusal.Reason
 	if reason == proxy.OriginRefused {
 		reason = proxy.Forbidden
+	}
+	if status, _ := errors.AsType[httpStatus](err); o.IsCheck && status >= http.StatusInternalServerError {
+		reason = proxy.OriginDown // which is no verdict
 	}
 	return nil, &live.SourceError{Reason: reason, IsStreamOnly: true, Err: refusal.Err}
 }

@@ -26,6 +26,11 @@ type TSSource struct {
 	Bursts *BurstPacer
 }
 
+// Features implements live.Source.
+func (s *TSSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{TS: s}
+}
+
 // Description implements live.Source.
 func (s *TSSource) Description() *sdp.Session { return tsrtp.Description() }
 

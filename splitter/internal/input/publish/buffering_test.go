@@ -9,11 +9,16 @@ import (
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/edgetest"
+	"weir/splitter/internal/live"
 )
 
 type bufferingEncoder struct {
 	*encoder
 	isBuffering, isCut atomic.Bool
+}
+
+func (e *bufferingEncoder) Features() live.SourceFeatures {
+	return live.SourceFeatures{Buffering: e}
 }
 
 func (e *bufferingEncoder) IsBuffering() bool { return e.isBuffering.Load() }

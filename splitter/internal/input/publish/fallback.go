@@ -98,7 +98,7 @@ type fallbackPeriod struct {
 const (
 	// cutTolerance is how far from a switch a segment may start or end that has been cut for another reason.
 	cutTolerance = 400 * time.Millisecond
-	// maxDateLead is how far the date of media may be after its arrival; see package wallclock.
+	// maxDateLead is how far the date of media may be after its arrival; see timeline.Mapper.
 	maxDateLead = time.Second
 )
 

@@ -59,7 +59,7 @@ type handshakingSource struct{ live.Source }
 
 // Run implements live.Source.
 func (s handshakingSource) Run(ctx context.Context, to live.Sink) error {
-	handshake := s.Source.(live.HandshakeSource)
+	handshake := s.Features().Handshake
 	if _, err := handshake.Setup(ctx, live.TransportTCP); err != nil {
 		return err
 	}

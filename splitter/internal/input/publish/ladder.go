@@ -15,7 +15,7 @@ import (
 // firstMemberTimeout is how long a ladder's feed waits for a better member than one that delivers, before it opens.
 const firstMemberTimeout = 3 * time.Second
 
-var errNoMember = errors.New("no member of the ladder delivers")
+var errNoMember = errors.New("the stream is off the air in all its qualities")
 
 // A memberRanking is the ranking of a ladder of -abr, for the outputs without adaptive bit rate. It opens the worse
 // members only while they may be needed. HLS and DASH open the members themselves. A feed whose key has a height

@@ -23,14 +23,11 @@ const (
 // proxy.Directory cannot provide them, since it holds only hashes.
 type Listing struct {
 	*Hub
-	peers proxy.RetainingPeers // nil without a cluster
+	peers proxy.Peers
 }
 
 // NewListing returns the listing of a hub's publishers.
-func NewListing(h *Hub, peers proxy.Peers) Listing {
-	retaining, _ := peers.(proxy.RetainingPeers)
-	return Listing{h, retaining}
-}
+func NewListing(h *Hub, peers proxy.Peers) Listing { return Listing{h, peers} }
 
 func listingTopic(i int) string { return "published-" + strconv.Itoa(i) }
 
@@ -38,7 +35,7 @@ func listingTopic(i int) string { return "published-" + strconv.Itoa(i) }
 func (l Listing) Run(ctx context.Context) {
 	var sent [listingTopics][]byte
 	lastOmitted := 0
-	for l.peers != nil && len(l.cfg.Rules) > 0 && proxy.Sleep(ctx, listingInterval) {
+	for l.peers != proxy.Alone && len(l.cfg.Rules) > 0 && proxy.Sleep(ctx, listingInterval) {
 		messages, omitted := packPaths(l.ownPaths())
 		for i, b := range messages {
 			if !bytes.Equal(b, sent[i]) {
@@ -82,7 +79,7 @@ func (l Listing) IsOpen(path string) bool {
 // Paths returns the paths that have a publisher at any edge, in no order and possibly repeated.
 func (l Listing) Paths() []string {
 	paths := l.ownPaths()
-	for i := 0; l.peers != nil && i < listingTopics; i++ {
+	for i := range listingTopics {
 		for _, b := range l.peers.Retained(listingTopic(i)) {
 			paths = append(paths, strings.Split(string(b), "\n")...)
 		}

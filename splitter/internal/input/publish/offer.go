@@ -128,8 +128,8 @@ func (u inputUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*prox
 	return nil, notPublished()
 }
 
-// RoundTrip implements http.RoundTripper.
-func (inputUpstream) RoundTrip(*http.Request) (*http.Response, error) {
+// Fetch implements proxy.Upstream.
+func (inputUpstream) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, error) {
 	return nil, &proxy.Refusal{Reason: proxy.NoOrigin}
 }
 

@@ -81,7 +81,7 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 		n := &node{t: t, logs: logs, isUpgraded: up.isUpgraded, stall: up.stall}
 		n.Hub = publish.NewHub(publish.Config{
 			Rules: rules, Gate: &n.gate, Upstream: up, Log: zap.New(core), Metrics: prometheus.NewRegistry(),
-			Origins: proxy.OriginsOf(up),
+			Origins: up,
 			Timeout: 5 * time.Second, ReconnectTimeout: reconnect, FailbackDelay: failback,
 			IsAsset: func(path string) bool { return strings.HasPrefix(path, "/live/vod/") },
 			Pull: func(ctx context.Context, f *live.Feed) error {
@@ -94,8 +94,10 @@ func withNode(t *testing.T, test func(t *testing.T, n *node)) {
 				return nil
 			},
 		})
-		n.Feeds = livetest.NewRegistry(t,
-			live.RegistryConfig{Pull: n.Pull, Publishing: n.Hub, Upstream: up, Log: zap.New(core)}, livetest.NoBatch)
+		n.Feeds = livetest.NewRegistry(t, live.RegistryConfig{
+			Pull: n.Pull, Publishing: n.Hub, Upstream: up, Origins: up, Catalog: up, Log: zap.New(core),
+			Neighbors: proxy.Neighbors{Successor: up},
+		}, livetest.NoBatch)
 		test(t, n)
 	})
 }
@@ -118,6 +120,8 @@ type encoder struct {
 	result       error      // of Run, if not io.EOF
 	ended        chan error // the result of Publisher.Run
 }
+
+func (*encoder) Features() live.SourceFeatures { return live.SourceFeatures{} }
 
 func (e *encoder) Description() *sdp.Session { return e.sdp }
 func (e *encoder) Close()                    {}

@@ -87,7 +87,7 @@ func (p *Publisher) Warn(text string) { p.hub.Feeds.Active(live.StreamKey{Path: 
 func (p *Publisher) Run(src live.Source) error { return p.run(p.hub.nextID(), src) }
 
 func (p *Publisher) run(id publisherID, src live.Source) error {
-	s := &session{Publisher: p, id: id, source: src}
+	s := &session{Publisher: p, id: id, source: src, features: src.Features()}
 	s.running, s.end = context.WithCancelCause(p.ctx)
 	p.session.Store(s)
 	defer p.session.Store(nil)

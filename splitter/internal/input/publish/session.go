@@ -21,10 +21,11 @@ import (
 // A session is one call of Publisher.Run: one source, and the input that it fills.
 type session struct {
 	*Publisher
-	id      publisherID
-	source  live.Source
-	running context.Context
-	end     context.CancelCauseFunc
+	id       publisherID
+	source   live.Source
+	features live.SourceFeatures // of source
+	running  context.Context
+	end      context.CancelCauseFunc
 
 	sourceRun sync.Once                 // held while the source runs
 	feed      atomic.Pointer[live.Feed] // the input; nil until it is open
@@ -158,7 +159,7 @@ func (s *session) offer() offer {
 func (s *session) delivery(now time.Time) delivery {
 	d := s.activity.load()
 	hasJustStalled := !d.isDelivering(now) && now.Sub(d.stallsAt) < minStall
-	if hasJustStalled && live.IsBuffering(s.source) {
+	if hasJustStalled && s.features.IsBuffering() {
 		return s.activity.postponeStall(now.Add(pollInterval))
 	}
 	return d
@@ -179,10 +180,10 @@ func (s *session) awaitDelivery() bool {
 // isSilent reports whether another connection may replace this one. An encoder that reconnects need not wait until the
 // transport has played out what it holds of its old connection.
 func (s *session) isSilent() bool {
-	if b, ok := s.source.(live.BufferingSource); ok && time.Since(b.LastArrival()) > minStall {
+	if b := s.features.Buffering; b != nil && time.Since(b.LastArrival()) > minStall {
 		return true
 	}
-	return !s.isDelivering() && !live.IsBuffering(s.source)
+	return !s.isDelivering() && !s.features.IsBuffering()
 }
 
 func (s *session) status(f *live.Feed) stream.Publisher {

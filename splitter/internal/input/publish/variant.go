@@ -128,6 +128,7 @@ func withVideo(whole *sdp.Session, alternate int) *sdp.Session {
 
 // A heightProbe learns the heights of a stage's video tracks.
 type heightProbe struct {
+	media.PlainSink
 	tracks []media.Track
 
 	mu      sync.Mutex

@@ -197,11 +197,12 @@ func (p *reconnectSupervisor) watchWithFailback(ctx context.Context, conn *upstr
 	stop()
 	wg.Wait()
 	switch {
-	case ctx.Err() != nil, errors.As(err, new(moveError)):
+	case ctx.Err() != nil, errors.As(err, new(moveError)), errors.Is(err, errReleased):
 	case result != nil:
 		return result
 	case time.Since(f.sharedAt) < p.cfg.Timeout:
 		p.exclusive[f.current.Server] = time.Now()
+		p.feed.MarkExclusive()
 		p.failures.Remove(sourceOriginKey{p.feed.Path, f.shared}) // the trial may have been working
 		return fmt.Errorf("%w, because its server seems to allow only one connection: %w", errFailback, err)
 	}

@@ -40,7 +40,7 @@ func (s *upstreamSession) bursts() live.Bursts {
 		return live.Bursts{}
 	}
 	isSteady := s.sup.cadences[s.link.Origin] == steadyCadence
-	if peer, ok := s.source.(live.ProbingSource); ok { // its pacing hides the bursts from this edge
+	if peer := s.features.Probing; peer != nil { // its pacing hides the bursts from this edge
 		isSteady = peer.IsSteady()
 	}
 	return live.Bursts{AreAllowed: true, IsSteady: isSteady, LongestPause: s.cadence.Status().LongestPause}
@@ -57,6 +57,6 @@ func (s *upstreamSession) isAwaitingBurst(now time.Time) bool {
 	if !bursts.AreAllowed || silence > timeout {
 		return false
 	}
-	peer, ok := s.source.(live.ProbingSource)
-	return !ok || now.Sub(peer.LastResponse()) <= minPeerStall
+	peer := s.features.Probing
+	return peer == nil || now.Sub(peer.LastResponse()) <= minPeerStall
 }

@@ -1,6 +1,7 @@
 package pull
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -18,14 +19,15 @@ var errNoVerdict = &proxy.Refusal{
 // for all its edges. It goes on to any origin if that server cannot be dialed, or is an edge without a verdict.
 // The viewer of a guarded feed is checked only at origins.
 func (u *Puller) Check(ctx context.Context, f *live.Feed, c live.Credential) (expires time.Time, err error) {
+	if !f.IsGuarded() && u.accounts.isExclusive(f.Origin().Name) {
+		return time.Now().Add(live.VerdictTTL), nil
+	}
 	p := u.newSupervisor(f)
 	p.checked = &c
 	defer p.closeCurrent()
-	w := proxy.DialRequest{Path: f.Path, Direct: true, AnySource: true}
-	if from := f.Origin(); !from.IsPeer {
-		w.Origin = from.Name
-	} else if !f.IsGuarded() {
-		w.Edge = from.Name
+	w := requestAt(f.Path, f.Origin())
+	if f.IsGuarded() {
+		w.Edge = ""
 	}
 	for {
 		conn, err := p.checkAt(ctx, w)
@@ -44,8 +46,64 @@ func (u *Puller) Check(ctx context.Context, f *live.Feed, c live.Credential) (ex
 	}
 }
 
+// Recheck is Check at no other server than the one that the feed is pulled from. An origin at its max is not dialed.
+//
+// An account with one connection refuses any listener's check. A refusal is therefore no verdict if the origin has
+// never accepted a check, and refuses the pull's own request too.
+func (u *Puller) Recheck(ctx context.Context, f *live.Feed, c live.Credential) (expires time.Time, err error) {
+	from := f.Origin()
+	expires, err = u.recheckAt(ctx, f, from, c)
+	isListenerRefused := f.IsResponse() && from.UsesUplink && f.IsExplicitRefusal(err)
+	if !isListenerRefused || u.accounts.hasAccepted(from.Name) {
+		return expires, err
+	}
+	if _, again := u.recheckAt(ctx, f, from, f.Credential()); f.IsExplicitRefusal(again) {
+		f.WaiveListenerChecks(live.VerdictTTL)
+		f.MarkExclusive()
+		return time.Time{}, errNoVerdict
+	}
+	return time.Time{}, err
+}
+
+func (u *Puller) recheckAt(
+	ctx context.Context, f *live.Feed, from live.Origin, c live.Credential,
+) (expires time.Time, err error) {
+	switch {
+	case from.Name == "": // the feed has just lost its source
+		return time.Time{}, errNoVerdict
+	case u.accounts.isExclusive(from.Name):
+		return time.Now().Add(live.VerdictTTL), nil
+	}
+	p := u.newSupervisor(f)
+	p.checked = &c
+	defer p.closeCurrent()
+	conn, err := p.checkAt(ctx, requestAt(f.Path, from))
+	switch {
+	case err == nil, errors.Is(err, errNoVerdict): // the other edge knows of no refusal
+		return conn.acceptedUntil, nil
+	case conn.isPeer() && live.IsLoginRefused(err):
+		return time.Time{}, &proxy.Refusal{Reason: proxy.Forbidden, Err: errors.Unwrap(err)}
+	}
+	return time.Time{}, err
+}
+
+// requestAt returns the request that repeats a pull of path.
+func requestAt(path string, from live.Origin) proxy.DialRequest {
+	w := proxy.DialRequest{Path: path, Direct: true, AnySource: true}
+	if from.IsPeer {
+		w.Edge = from.Name
+	} else {
+		w.Origin = cmp.Or(from.Redirector, from.Name)
+	}
+	return w
+}
+
 // checkAt is dialRequest for a check. The connection that it returns is closed, or nil.
-func (p *reconnectSupervisor) checkAt(ctx context.Context, w proxy.DialRequest) (*upstreamSession, error) {
+func (p *reconnectSupervisor) checkAt(ctx context.Context, w proxy.DialRequest) (_ *upstreamSession, err error) {
+	if from := p.feed.Origin(); from.UsesUplink && !p.feed.IsGuarded() {
+		end := p.accounts.beginCheck(from.Name)
+		defer func() { end(err == nil) }()
+	}
 	timeout := p.openTimeout()
 	if p.feed.IsOpen() {
 		timeout = p.cfg.Timeout // it precedes the timeout that takes silence for a 404

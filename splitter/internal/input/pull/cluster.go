@@ -37,6 +37,7 @@ const (
 // A moveState tracks the attempts to move a running feed to another source.
 type moveState struct {
 	since, next time.Time // of the first and the next attempt; zero while no move is needed
+	refusals    int       // attempts since then that have failed at the source
 	releasedAt  time.Time // when the feed gave up its session for the new owner
 }
 
@@ -55,6 +56,7 @@ func (p *reconnectSupervisor) inheritFailure() {
 	}
 	if origin := old.OldProcessFailedOrigin(p.feed.Path); origin != "" {
 		p.markFailed(origin)
+		p.isFailureInherited = true
 	}
 }
 
@@ -80,7 +82,17 @@ func (p *reconnectSupervisor) adopt(ctx context.Context) (conn *upstreamSession,
 		}
 		direct = direct || isRemoteError(err)
 	}
-	return nil, direct || f.IsDirect()
+	if direct || f.IsDirect() {
+		return nil, true
+	}
+	spare, isElected := f.ElectedSpare()
+	if isElected && spare != "" {
+		conn, err := p.dialEdge(ctx, spare)
+		if err == nil {
+			return conn, false
+		}
+	}
+	return nil, isElected && spare == ""
 }
 
 // dialEdge describes the stream at another edge. It leaves the choice of the origins to avoid as it is.
@@ -107,17 +119,20 @@ func (p *reconnectSupervisor) dialSuccessor(ctx context.Context) (*upstreamSessi
 
 // newOwner returns the edge for which the feed has just released its session, or "".
 func (p *reconnectSupervisor) newOwner() string {
-	if time.Since(p.move.releasedAt) > releaseTimeout {
+	if p.feed.Directory == nil || time.Since(p.move.releasedAt) > releaseTimeout {
 		return ""
 	}
 	return p.feed.Directory.OwnerOf(p.feed.Path)
 }
 
-// checkMove returns a moveError if an attempt to replace the connection is due.
+// checkMove returns a moveError if an attempt to replace the connection is due, or errReleased if it must end first.
 func (s *upstreamSession) checkMove(now time.Time) error {
 	p := s.sup
 	if s.flow == nil {
 		return nil
+	}
+	if p.feed.MustRelease() && usesUplink(s.link) && p.move.releasedAt.IsZero() {
+		return errReleased
 	}
 	edge, ok := s.betterSource()
 	if !ok {
@@ -125,7 +140,7 @@ func (s *upstreamSession) checkMove(now time.Time) error {
 	}
 	switch {
 	case !ok:
-		p.move.since, p.move.next = time.Time{}, time.Time{}
+		p.move = moveState{releasedAt: p.move.releasedAt}
 		return nil
 	case p.move.since.IsZero():
 		if p.move.since = now; edge == "" { // an edge that shuts down may leave thousands of streams to this one
@@ -150,10 +165,13 @@ func (s *upstreamSession) betterSource() (edge string, ok bool) {
 	if f.OldProcess != nil && s.link.Own && f.OldProcess.OldProcessWaits(f.Path) {
 		return "", true
 	}
-	if s.isOutdated || f.Directory == nil {
+	if f.Directory == nil {
 		return "", s.isOutdated
 	}
 	best, hasBest := f.PreferredHolder()
+	if s.isOutdated && (!hasBest || live.IsLeaving(best)) {
+		return "", true
+	}
 	if hasBest && live.IsLeaving(best) && f.Peer() != "" && f.Directory.OwnerOf(f.Path) == "" {
 		return "", true
 	}
@@ -204,13 +222,17 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 		}
 		move, ok := errors.AsType[moveError](err)
 		if !ok {
+			p.noteRelease(conn, err)
 			return nil, err
 		}
 		credential := p.feed.Credential()
 		next, err := p.moveTo(ctx, conn, move.edge)
 		p.feed.NoteFailure(credential, err)
+		if move.edge == "" && conn.isPeer() && p.feed.Successor() == nil {
+			p.noteOverlap(conn, next)
+		}
 		if err == nil {
-			p.move.since, p.move.next = time.Time{}, time.Time{}
+			p.move = moveState{releasedAt: p.move.releasedAt}
 			p.feed.Log.Info("source moved", zap.String("from", conn.link.Origin),
 				zap.String("origin", next.link.Origin))
 			return next, nil
@@ -220,12 +242,23 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 			return nil, live.ErrOriginDraining
 		}
 		if p.shouldRelease(err) {
-			p.move = moveState{releasedAt: time.Now()}
+			p.noteRelease(conn, errReleased)
 			return nil, errReleased
 		}
 		if p.move.next = time.Now().Add(moveInterval); time.Since(p.move.since) > fastRedialPeriod {
 			p.move.next = time.Now().Add(slowMoveInterval)
 		}
+	}
+}
+
+// noteRelease leaves the source to the new owner if conn has ended with errReleased, or during a drain. The source may
+// have dropped it for that edge's session, which a redial would displace in turn.
+func (p *reconnectSupervisor) noteRelease(conn *upstreamSession, err error) {
+	self, claims := p.feed.Claim()
+	isDraining := claims && live.IsLeaving(self) && p.move.releasedAt.IsZero()
+	if errors.Is(err, errReleased) || (isDraining && usesUplink(conn.link)) {
+		conn.closeSource() // before the feed is seen to be away
+		p.move = moveState{releasedAt: time.Now()}
 	}
 }
 

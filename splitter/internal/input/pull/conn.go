@@ -28,10 +28,12 @@ type upstreamSession struct {
 	sup            *reconnectSupervisor
 	link           *proxy.Link
 	upstreamURL    *url.URL // the link's URL as the upstream returned it; nil after a redirect
+	redirector     string   // see live.Origin
 	credential     live.Credential
 	source         live.Source
+	features       live.SourceFeatures // of source
 	sdp            *sdp.Session
-	missing        string // see live.TrackOmittingSource
+	missing        string // see live.SourceFeatures
 	transport      live.Transport
 	isReconnect    bool          // viewers were already watching when the connection was made
 	isQuickRedial  bool          // it was made in an outage in which the origin had not timed out yet
@@ -45,12 +47,14 @@ type upstreamSession struct {
 	handshake      time.Duration // how long that has taken at an RTMP origin
 	isOtherURL     bool          // the source has backups, and the previous connection was to another of its URLs
 	mayBurst       bool          // see live.OpenSourceOptions.OnMayBurst
+	isLostAtCheck  bool          // see reconnectSupervisor.isLostAtCheck
 	acceptedUntil  time.Time     // see live.Feed.NoteAccepted; zero if a peer has not said
 	tried          []string      // this origin, and those that were found unsuitable before it
 	hasAlternative func() bool   // reports whether another origin could serve the feed
 
 	flow       *flow.Flow    // set before the source plays
 	tsTrack    int           // the track that carries MPEG-TS, or -1; set with flow
+	replay     *replayFilter // may be nil; set before the source plays
 	lastPacket []moment.Time // by track: when the last packet arrived
 	videoGap   time.Duration // the longest that video has paused while other tracks delivered; used only by watch
 	isLive     bool          // its media has been reported; used only by watch
@@ -102,7 +106,7 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 	began := time.Now()
 	source, err := p.cfg.Open(ctx, s.link, live.OpenSourceOptions{
 		Feed: p.feed, Log: p.feed.Log, Query: p.feed.UpstreamQuery(), IsReconnect: !s.wantsGOPCache(),
-		LostOrigin:     p.outage.origin,
+		LostOrigin: p.outage.origin, IsExclusive: p.hasPlayed && p.feed.HasExclusiveSource(),
 		HasAlternative: s.hasAlternative, Hops: hops, RefuseRelay: claims && !s.isSuccessor,
 		Expected: p.expectedTracks(), FailbackDelay: p.cfg.FailbackDelay, History: p.historyOf(s.link.Origin),
 		OnFound: s.onFound, Timeout: s.responseTimeout(), IsCheck: p.checked != nil, OnVerdict: s.noteVerdictTTL,
@@ -123,11 +127,14 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 		return toRefusal(fmt.Errorf("describe at %s: %w", s.link.Origin, outcome.AtOrigin(s.link.Origin, err)))
 	}
 	s.source = source
+	if source != nil {
+		s.features = source.Features()
+	}
 	if p.checked != nil && !s.link.RTSP() {
 		return nil
 	}
-	if partial, ok := source.(live.TrackOmittingSource); ok {
-		s.missing = partial.Missing()
+	if missing := s.features.Missing; missing != nil {
+		s.missing = missing()
 	}
 	if !s.link.RTSP() { // no health check covers such a source
 		s.link.Fail(nil)
@@ -145,8 +152,8 @@ func (s *upstreamSession) describe(ctx context.Context) error {
 // use it. It closes a connection to a peer edge, or one that was redirected, and returns nil.
 func (s *upstreamSession) handOver() *proxy.DescribeResult {
 	var d *proxy.DescribeResult
-	if h, ok := s.source.(live.HijackableSource); ok && !s.isPeer() && s.upstreamURL != nil {
-		d = h.Hijack()
+	if hijack := s.features.Hijack; hijack != nil && !s.isPeer() && s.upstreamURL != nil {
+		d = hijack()
 	}
 	if d == nil {
 		s.close()
@@ -160,8 +167,8 @@ func (s *upstreamSession) handOver() *proxy.DescribeResult {
 }
 
 func (s *upstreamSession) setUp(ctx context.Context) (err error) {
-	n, ok := s.source.(live.HandshakeSource)
-	if !ok {
+	n := s.features.Handshake
+	if n == nil {
 		return nil
 	}
 	if s.transport, err = n.Setup(ctx, s.transport); errors.Is(err, live.ErrRetryOverTCP) {
@@ -180,10 +187,13 @@ func (s *upstreamSession) play(ctx context.Context, into *flow.Flow) error {
 	if s.flow = into; into != nil {
 		sink = s
 		s.connectSplicer()
+		s.connectReplayFilter(s.sup.replay)
 	} else if s.standby != nil {
 		sink = s.standby
+		s.connectReplayFilter(nil)
 	}
-	n, negotiates := s.source.(live.HandshakeSource)
+	n := s.features.Handshake
+	negotiates := n != nil
 	if negotiates {
 		if err := n.Play(ctx, sink); err != nil {
 			return toRefusal(fmt.Errorf("play at %s: %w", s.link.Origin, err))
@@ -222,8 +232,18 @@ func (s *upstreamSession) connectSplicer() {
 	}
 }
 
+// connectReplayFilter makes an RTSP source leave out what the previous session has delivered. An input needs the GOP
+// for its cache. previous may be nil.
+func (s *upstreamSession) connectReplayFilter(previous *replayFilter) {
+	if s.isRTSP() && !s.sup.feed.IsInput() {
+		s.replay = previous.connect(s.sdp)
+	}
+}
+
+func (s *upstreamSession) isRTSP() bool { return s.features.Handshake != nil }
+
 func (s *upstreamSession) startRun(sink live.Sink) {
-	if f, ok := s.source.(live.ResumableSource); ok {
+	if f := s.features.Resumable; f != nil {
 		f.Follow(s.sup.previous)
 		s.sup.previous = f
 	}
@@ -359,6 +379,10 @@ func (s *upstreamSession) Packet(track int, pkt []byte, now time.Time) {
 		s.sup.stall.Paced = s.pace.observe(pkt, s.sdp.Media[0].ClockRate, now)
 	}
 	s.sup.stall.Observe(now)
+	if track != s.tsTrack && s.replay != nil {
+		s.replay.filter(track, pkt, now, s.flow)
+		return
+	}
 	if track != s.tsTrack {
 		s.flow.Packet(track, pkt, now)
 		return

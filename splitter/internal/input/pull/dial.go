@@ -98,7 +98,7 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 	var from *upstreamSession // the connection that was redirected
 	for redirects := 0; ; redirects++ {
 		conn, err := p.dialOnce(ctx, w, target)
-		for conn.isOlderProcessWithout(err) && !slices.Contains(w.Avoid, conn.link.Origin) {
+		for conn.isOlderProcessWithout(err) && p.maySkip(conn.link, w) {
 			w.Avoid = append(slices.Clip(w.Avoid), conn.link.Origin)
 			conn, err = p.dialOnce(ctx, w, target)
 		}
@@ -111,6 +111,9 @@ func (p *reconnectSupervisor) dialRequest(ctx context.Context, w proxy.DialReque
 			return from, &proxy.Refusal{
 				Reason: proxy.OriginBad, Err: fmt.Errorf("redirected to %s: %w", target.Host, err),
 			}
+		}
+		if conn != nil && from != nil {
+			conn.redirector = cmp.Or(from.redirector, from.link.Origin)
 		}
 		to := redirectTarget(err)
 		if to == nil || redirects == maxRedirects {
@@ -140,7 +143,7 @@ func (p *reconnectSupervisor) dialOnce(
 	if p.exiting != "" {
 		w.Avoid = append(slices.Clip(w.Avoid), p.exiting)
 	}
-	w.HasConnect, w.Prefer = p.feed.HasConnect(), p.forwardedTo()
+	w.Prefer = p.forwardedTo()
 	var link *proxy.Link
 	var err error
 	successor, began := p.feed.Successor(), time.Now()
@@ -148,6 +151,9 @@ func (p *reconnectSupervisor) dialOnce(
 	case p.checked != nil && p.feed.IsGuarded():
 		successor = nil
 		link, err = p.dialOrigin(ctx, w)
+	case p.checked != nil && p.feed.Origin().UsesUplink: // the successor may be the one that asks
+		successor = nil
+		link, err = p.feed.Upstream.DialRTSP(ctx, w)
 	case successor != nil:
 		link, err = successor.DialSuccessor(ctx, w.Path, p.outage.failed)
 	default:
@@ -175,11 +181,17 @@ func (p *reconnectSupervisor) dialOnce(
 	}
 	p.noteOpened(conn, err)
 	isOldProcessFailure := err != nil && ctx.Err() == nil && conn.isOldProcess()
-	if isOldProcessFailure && !slices.Contains(w.Avoid, link.Origin) { // it accepts connections while it exits
+	if isOldProcessFailure && p.maySkip(link, w) { // it accepts connections while it exits
 		w.Avoid = append(slices.Clip(w.Avoid), link.Origin)
 		return p.dialOnce(ctx, w, target)
 	}
 	return conn, err
+}
+
+// maySkip reports whether w may be repeated without the older process at link. A check that names one wants its answer.
+func (p *reconnectSupervisor) maySkip(link *proxy.Link, w proxy.DialRequest) bool {
+	isAsked := p.checked != nil && w.Origin == link.Origin
+	return !isAsked && !slices.Contains(w.Avoid, link.Origin)
 }
 
 // usesUplink reports whether a link leads to an origin or a source, and not to another edge or a part of this one.

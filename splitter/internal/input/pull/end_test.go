@@ -144,7 +144,7 @@ func TestSilentRTMPOriginMustRespond(t *testing.T) {
 				return fadingSession{rtmpSession{origins: o}, &isSilent}, nil
 			}
 			u := New(Config{Open: open, Timeout: timeout, ReconnectTimeout: time.Minute})
-			cfg := live.RegistryConfig{Pull: u.Pull, Upstream: onlyRTMPOrigin{o}}
+			cfg := live.RegistryConfig{Pull: u.Pull, Upstream: onlyRTMPOrigin{o}, Origins: onlyRTMPOrigin{o}}
 			r := livetest.NewRegistry(t, cfg, livetest.NoBatch)
 			for i := range streams {
 				f, err := r.Open(t.Context(), live.StreamKey{Path: fmt.Sprint("/", i)})

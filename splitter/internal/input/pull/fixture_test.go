@@ -10,7 +10,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/proxytest"
-	"weir/proxy/traffic/builtin"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/protocol"
@@ -48,9 +47,9 @@ type node struct {
 
 func newNode(t *testing.T, o testOptions, up proxy.Upstream) node {
 	u := newTestPuller(o)
-	return node{
-		livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: up, Linger: o.Linger}, livetest.NoBatch), u,
-	}
+	cfg := configFor(up)
+	cfg.Pull, cfg.Linger = u.Pull, o.Linger
+	return node{livetest.NewRegistry(t, cfg, livetest.NoBatch), u}
 }
 
 // An openedFeed is the result of opening a path.
@@ -82,16 +81,25 @@ func startFeed(t *testing.T, o *fakeOrigin, opt testOptions) *openedFeed {
 
 // newUpFeed returns a feed that has played, with a supervisor that the test calls directly.
 func newUpFeed(t *testing.T, o testOptions, up proxy.Upstream) *openedFeed {
-	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, live.RegistryConfig{Upstream: up}, nil), time.Now())
+	f, _ := livetest.CameraFeed(t, livetest.NewRegistry(t, configFor(up), nil), time.Now())
 	return &openedFeed{Feed: f, sup: newTestPuller(o).newSupervisor(f)}
 }
 
 // newTestSupervisor returns a supervisor of /cam, whose feed is in no registry.
 func newTestSupervisor(up proxy.Upstream) *reconnectSupervisor {
-	found := builtin.Unwrap(proxy.Env{Upstream: up})
+	cfg := configFor(up)
 	return newTestPuller(testOptions{}).newSupervisor(&live.Feed{
-		Origins: found.Origins, Catalog: cmp.Or[stream.Catalog](found.Catalog, live.NoCatalog{}),
+		Origins:   cmp.Or[proxy.Origins](cfg.Origins, proxy.NoOrigins{}),
+		Catalog:   cmp.Or[stream.Catalog](cfg.Catalog, live.NoCatalog{}),
 		StreamKey: live.StreamKey{Path: "/cam"}, Upstream: up, Log: zap.NewNop(),
 		Progress: stream.NewStateTracker(zap.NewNop(), nil).Begin(stream.Key{}, false),
 	})
+}
+
+// configFor returns a configuration with a fake upstream. Like the balancer, that may have other roles too.
+func configFor(up proxy.Upstream) live.RegistryConfig {
+	cfg := live.RegistryConfig{Upstream: up}
+	cfg.Origins, _ = up.(proxy.Origins)
+	cfg.Catalog, _ = up.(stream.Catalog)
+	return cfg
 }

@@ -49,6 +49,7 @@ type Puller struct {
 
 	cfg      Config
 	limiter  *reconnectLimiter
+	accounts *accountTable
 	logins   *login.Backoff                                 // for links that have none
 	failures simplelru.LRUCache[sourceOriginKey, time.Time] // of the origins of sources with backups
 
@@ -60,6 +61,7 @@ type Puller struct {
 func New(cfg Config) *Puller {
 	u := &Puller{PeerTimeout: defaultPeerTimeout, cfg: cfg, limiter: newReconnectLimiter(), logins: login.NewBackoff()}
 	u.failures, _ = lru.New[sourceOriginKey, time.Time](maxFailures) // fails only for a size below 1
+	u.accounts = newAccountTable()
 	u.changedTracks = hashlru.New[live.StreamKey, *sdp.Session](maxChangedStreams)
 	u.histories = hashlru.New[sourceOriginKey, *live.SegmentHistory](maxHistories)
 	return u
@@ -72,6 +74,7 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 	p := u.newSupervisor(f)
 	defer p.closeCurrent()
 	defer p.end.close()
+	defer u.accounts.removePull(p)
 	conn, err := p.open(ctx)
 	if err != nil {
 		return err
@@ -101,7 +104,11 @@ func (u *Puller) Pull(ctx context.Context, f *live.Feed) error {
 		default:
 			f.Log.Warn("source disconnected", fields...)
 		}
+		lost, lostAt := conn, time.Now()
 		conn = p.reconnect(ctx)
+		if conn != nil {
+			p.noteReturn(lost, time.Since(lostAt))
+		}
 	}
 	return errGaveUp
 }
@@ -137,7 +144,8 @@ type reconnectSupervisor struct {
 	checked      *live.Credential // set if the connections are those of Check, which deliver no media
 	isUDPBlocked bool             // TransportAuto has fallen back to TCP, and keeps to that
 	// by source.FailoverOrigin.Server: when a trial pull last displaced the feed's connection
-	exclusive map[string]time.Time
+	exclusive          map[string]time.Time
+	isFailureInherited bool // see inheritFailure; until a source plays
 	// by origin: what its connections have shown; see upstreamSession.learnCadence
 	cadences map[string]cadenceClass
 
@@ -159,6 +167,7 @@ type reconnectSupervisor struct {
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
 	splicer      *tsrtp.Splicer       // nil unless the feed carries MPEG-TS; used by the source that plays
+	replay       *replayFilter        // that of the last RTSP session; may be nil
 	audioFilter  mpegts.AudioFilter   // follows the splicer if the audio is off
 }
 
@@ -254,14 +263,18 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 
 func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
+	p.isFailureInherited = false
 	p.end.reset(conn)
 	p.changedTracks.Remove(p.feed.StreamKey)
 	origin, _ := conn.backup()
+	p.accounts.addPull(p, conn.link.Origin)
 	p.feed.NoteAccepted(conn.acceptedUntil)
 	p.feed.SetBursts(conn.bursts())
+	link := conn.link
+	p.feed.SetExclusiveFunc(func() bool { return p.isExclusive(link) })
 	p.feed.MarkUp(live.Origin{
 		Name: conn.link.Origin, IsPeer: conn.isPeer() && !conn.link.Own, IsBackup: origin.Rank > 0,
-		UsesUplink: usesUplink(conn.link), IsPinned: conn.link.IsPinned,
+		UsesUplink: usesUplink(conn.link), Redirector: conn.redirector,
 	})
 }
 
@@ -287,6 +300,7 @@ func (p *reconnectSupervisor) lacksTrack(s *sdp.Session) bool {
 // new connection, or until the feed is idle. It then closes conn.
 func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSession) (*upstreamSession, error) {
 	defer conn.close()
+	p.replay = conn.replay
 	began := time.Now()
 	next, err := p.watchAndMove(ctx, conn)
 	switch {
@@ -304,6 +318,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 		}
 		return nil, nil
 	}
+	conn.isLostAtCheck = p.isLostAtCheck(err)
 	if of := (singleStreamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
 		conn.link.Fail(err)
 	}

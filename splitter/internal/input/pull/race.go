@@ -58,8 +58,7 @@ type raceEntry struct {
 
 // mayUseRTMP reports whether the feed's origins include an RTMP server.
 func (p *reconnectSupervisor) mayUseRTMP() bool {
-	pools, ok := p.feed.Origins.(search.RTMPPools)
-	return ok && !p.feed.IsResponse() && pools.PullsOverRTMP(p.feed.Path)
+	return !p.feed.IsResponse() && p.feed.Origins.PullsOverRTMP(p.feed.Path)
 }
 
 // awaitsStart reports whether the pull waits at silent origins for as long as its feed is requested.
@@ -248,7 +247,7 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 			if hasNewClaim() {
 				return false
 			}
-			isReconnecting := r.sup.hasPlayed && time.Since(began) < r.sup.cfg.Timeout
+			isReconnecting := (r.sup.hasPlayed || r.sup.isFailureInherited) && time.Since(began) < r.sup.cfg.Timeout
 			if isReconnecting || hasFreeRound && r.isOpen() {
 				hasFreeRound = false
 				r.enterAll()
@@ -326,7 +325,9 @@ func (r *originRace) enterAll() {
 			r.enter(c.Name, nil)
 		}
 	}
-	if p := r.sup; p.outage.tries > 0 && p.avoid != "" && !slices.Contains(p.mismatched, p.avoid) {
+	p := r.sup
+	isLost := p.outage.tries > 0 || p.isFailureInherited // otherwise the feed is leaving an origin that works
+	if isLost && p.avoid != "" && !slices.Contains(p.mismatched, p.avoid) {
 		r.enter(p.avoid, nil)
 	}
 }

@@ -90,7 +90,9 @@ func (o *rtmpOrigins) puller(t *testing.T) *Puller {
 }
 
 func (o *rtmpOrigins) registry(pull live.PullFunc) *live.Registry {
-	cfg := live.RegistryConfig{Pull: pull, Upstream: o, Timeout: 5 * time.Second, EarlyTimeout: time.Minute}
+	cfg := live.RegistryConfig{
+		Pull: pull, Upstream: o, Origins: o, Timeout: 5 * time.Second, EarlyTimeout: time.Minute,
+	}
 	return livetest.NewRegistry(o.t, cfg, livetest.NoBatch)
 }
 
@@ -103,6 +105,8 @@ func (rtmpSession) Run(ctx context.Context, _ live.Sink) error {
 	<-ctx.Done()
 	return ctx.Err()
 }
+
+func (rtmpSession) Features() live.SourceFeatures { return live.SourceFeatures{} }
 
 func (s rtmpSession) Description() *sdp.Session { return parseSDP(s.origins.t, sdpHead+sdpH264) }
 func (s rtmpSession) Close()                    { s.origins.sessions.Add(-1) }
@@ -147,6 +151,7 @@ type claimingPeer struct {
 
 const peerName = "edge 2"
 
+func (claimingPeer) Self() string                       { return "edge 1" }
 func (claimingPeer) AwaitAnnouncements(context.Context) {}
 
 func (d claimingPeer) Holders(string) []proxy.Holder {
@@ -185,20 +190,20 @@ func TestTentativeRequestDoesNotAwaitSilentOrigins(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o := &rtmpOrigins{hangsUp: "backup"}
 		r := o.registry(o.puller(t).Pull)
-		f := func(ctx context.Context, want time.Duration) {
+		f := func(isTentative bool, want time.Duration) {
 			began := time.Now()
-			_, err := r.Open(ctx, live.StreamKey{Path: "/a"})
+			_, err := r.OpenFor(t.Context(), &proxy.Viewer{IsTentative: isTentative}, live.StreamKey{Path: "/a"})
 			if took := time.Since(began); proxy.Refused(err).Reason != proxy.NotFound || took != want {
 				t.Errorf("got %v after %v, want 404 after %v", err, took, want)
 			}
 		}
-		f(live.WithTentative(t.Context()), 600*time.Millisecond)
+		f(true, 600*time.Millisecond)
 		synctest.Wait()
 		if len(r.All()) > 0 {
 			t.Error("the feed keeps its sessions")
 		}
-		go f(live.WithTentative(t.Context()), 600*time.Millisecond)
-		f(t.Context(), 5*time.Second)
+		go f(true, 600*time.Millisecond)
+		f(false, 5*time.Second)
 	})
 }
 
@@ -228,4 +233,37 @@ func TestEarlyViewers(t *testing.T) {
 	f(&rtmpOrigins{starts: starts, hangsUp: "b"}, 100, 1, outcomes{"plays 45s": 100}, 4+8)
 	f(&rtmpOrigins{}, 4100, 1, outcomes{refused + " 1m0s": 4096, refused + " 5s": 4}, 4)
 	f(&rtmpOrigins{}, 30, 30, outcomes{refused + " 1m0s": 24, refused + " 5s": 6}, 4*30)
+}
+
+// A failedAt is an old process that has given up an origin.
+type failedAt struct {
+	proxy.OldProcess
+	origin string
+}
+
+func (p failedAt) OldProcessFailedOrigin(string) string { return p.origin }
+
+// The stream continues at an origin that is avoided, and so is no candidate of the search.
+func TestRaceWaitsAtOriginThatOldProcessHasLost(t *testing.T) {
+	f := func(want string, prepare func(*reconnectSupervisor)) {
+		synctest.Test(t, func(t *testing.T) {
+			o := &rtmpOrigins{starts: map[string]time.Duration{"avoided": 3 * time.Second}}
+			u, got := o.puller(t), ""
+			r := o.registry(func(ctx context.Context, f *live.Feed) error {
+				p := u.newSupervisor(f)
+				prepare(p)
+				if conn, err := p.describe(ctx); err == nil {
+					got = conn.link.Origin
+					conn.close()
+				}
+				return errGaveUp
+			})
+			r.Open(t.Context(), live.StreamKey{Path: "/a"}) // fails with errGaveUp
+			if took := time.Since(o.began); got != want || (want != "" && took > 3*time.Second+recordTimeout) {
+				t.Errorf("got %q after %v, want %q", got, took, want)
+			}
+		})
+	}
+	f("avoided", func(p *reconnectSupervisor) { p.feed.OldProcess = failedAt{origin: "avoided"} })
+	f("", func(p *reconnectSupervisor) { p.hasPlayed, p.avoid = true, "avoided" }) // it drains
 }

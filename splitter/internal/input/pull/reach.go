@@ -3,22 +3,21 @@ package pull
 import (
 	"context"
 
-	"weir/proxy/optional"
+	"weir/proxy"
 )
 
 // describeWithinReach is describeAnywhere, unless this edge is or becomes cut off from the feed's origins. The feed
 // then gives up its claim, and asks only other edges.
 func (p *reconnectSupervisor) describeWithinReach(ctx context.Context) (*upstreamSession, error) {
 	f := p.feed
-	judge, ok := f.Origins.(optional.ReachJudge)
-	if !ok || f.Directory == nil || p.checked != nil {
+	if f.Directory == nil || p.checked != nil {
 		return p.describeAnywhere(ctx)
 	}
-	route := optional.Route{Edge: f.Directory.Self(), Path: f.Path, IsHTTP: f.IsResponse()}
-	if len(judge.StandIns(route)) == 0 {
+	route := proxy.OriginRoute{Edge: f.Directory.Self(), Path: f.Path, IsHTTP: f.IsResponse()}
+	if len(f.Origins.StandIns(route)) == 0 {
 		ctx, cancel := context.WithCancel(ctx)
 		defer cancel()
-		watched, stop := judge.UntilCutOff(ctx, route)
+		watched, stop := f.Origins.UntilCutOff(ctx, route)
 		conn, err := p.describeAnywhere(watched)
 		if isCutOff := stop(); err == nil || !isCutOff {
 			return conn, err

@@ -41,7 +41,7 @@ func (s *upstreamSession) watch(ctx context.Context) error {
 			case !s.isPeer() && s.beginDrain():
 			case s.isSuccessor:
 				s.isOutdated = true
-			case s.link.Own && s.sup.feed.NeedsExactMove():
+			case s.link.Own && (s.link.AwaitsMove || s.sup.feed.NeedsExactMove()):
 				s.isOutdated, s.sup.exiting = true, s.link.Origin
 			case !s.link.Own && !s.hasSeenClaim: // an edge with a claim hands the stream over itself
 				return live.ErrOriginDraining
@@ -80,18 +80,24 @@ type handoverConn interface {
 	CancelHandover() <-chan struct{}
 }
 
+// handoverConn returns nil unless the session is at an -origin or a -source.
+func (s *upstreamSession) handoverConn() handoverConn {
+	c, _ := s.link.Conn.(handoverConn)
+	return c
+}
+
 // mustLeave reports whether a draining session ends even without a replacement. The new URL of a source may have other
 // tracks, or share the camera's only session. At an RTMP origin, the stream stays as long as its encoder does.
 func (s *upstreamSession) mustLeave() bool {
-	c, ok := s.link.Conn.(handoverConn)
-	isRemoved := ok && !s.isRTMPOrigin() && c.IsOriginRemoved()
+	c := s.handoverConn()
+	isRemoved := c != nil && !s.isRTMPOrigin() && c.IsOriginRemoved()
 	return isRemoved || s.sup.isSource()
 }
 
 // cancelDrain undoes beginDrain if the origin is back in rotation, and reports whether it has.
 func (s *upstreamSession) cancelDrain() bool {
-	c, ok := s.link.Conn.(handoverConn)
-	if !ok || !s.isDraining {
+	c := s.handoverConn()
+	if c == nil || !s.isDraining {
 		return false
 	}
 	leave := c.CancelHandover()
@@ -173,7 +179,7 @@ func (s *upstreamSession) checkSilence(now time.Time) error {
 	if s.isAwaitingBurst(now) {
 		return nil
 	}
-	if !live.IsBuffering(s.source) {
+	if !s.features.IsBuffering() {
 		s.hasBuffered = true
 		return cmp.Or(s.checkTimeout(s.watchedSince, now), s.checkStall(s.watchedSince, now))
 	}
@@ -191,7 +197,7 @@ func (s *upstreamSession) checkTimeout(start, now time.Time) error {
 	if s.isInputOfPeer() {
 		timeout = max(timeout, s.sup.cfg.ReconnectTimeout)
 	}
-	if source, ok := s.source.(live.SegmentedSource); ok && now.Sub(source.LastProgress()) < timeout {
+	if progress := s.features.LastProgress; progress != nil && now.Sub(progress()) < timeout {
 		return nil
 	}
 	for i := range s.lastPacket {
@@ -218,8 +224,7 @@ func (s *upstreamSession) isInputOfPeer() bool { return s.isPeer() && s.sup.feed
 // mayRecoverVideo reports whether a new connection may bring back video that has stopped while the audio goes on. An
 // RTSP camera streams each track by itself, and one may hang. A server that relays an encoder has no more to send.
 func (s *upstreamSession) mayRecoverVideo() bool {
-	_, isRTSP := s.source.(live.HandshakeSource)
-	return isRTSP && !s.isPeer() || s.hasAlternative()
+	return (s.isRTSP() && !s.isPeer()) || s.hasAlternative()
 }
 
 // A stalled source is abandoned early only if there is an alternative; see rtp.StallDetector. Redialing the same origin

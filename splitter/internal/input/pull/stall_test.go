@@ -105,8 +105,8 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 				l.Leave = leave
 				return l, err
 			}
-			p.feed.Upstream = &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: dial}, hasOther: other}
-			p.feed.Origins = proxy.OriginsOf(p.feed.Upstream)
+			origins := &fakeOrigins{Upstream: &proxytest.Upstream{DialFunc: dial}, hasOther: other}
+			p.feed.Upstream, p.feed.Origins = origins, origins
 			conn, err := p.describe(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -147,21 +147,19 @@ func TestLeavesDrainingOrigin(t *testing.T) {
 func newIdleConnection(t *testing.T) *upstreamSession {
 	return &upstreamSession{
 		sdp: parseSDP(t, sdpThreeTracks), sup: newTestSupervisor(nil), lastPacket: make([]moment.Time, 3),
-		link: &proxy.Link{}, source: idleCamera{}, hasAlternative: func() bool { return false },
+		link: &proxy.Link{}, features: live.SourceFeatures{Handshake: idleCamera{}},
+		hasAlternative: func() bool { return false },
 	}
 }
 
-// An idleCamera has the type of an RTSP source.
-type idleCamera struct {
-	live.Source
-	live.HandshakeSource
-}
+// An idleCamera marks a source as RTSP.
+type idleCamera struct{ live.HandshakeSource }
 
 // A pause is waited out if a new connection would only lead to the same encoder.
 func TestPauseOfARelayedEncoderIsNoTimeout(t *testing.T) {
 	start := time.Now()
 	conn := newIdleConnection(t)
-	conn.source = nil
+	conn.features.Handshake = nil
 	conn.lastPacket[0].Store(start)
 	conn.lastPacket[1].Store(start.Add(time.Minute))
 	if err := conn.checkTimeout(start, start.Add(time.Minute)); err != nil {
@@ -298,7 +296,6 @@ func TestByeTriggersReconnect(t *testing.T) {
 }
 
 type bufferingSource struct {
-	idleCamera
 	live.BufferingSource
 	isBuffering bool
 }
@@ -307,7 +304,7 @@ func (s *bufferingSource) IsBuffering() bool { return s.isBuffering }
 
 func TestBufferingIsNoTimeout(t *testing.T) {
 	start, conn, source := time.Now(), newIdleConnection(t), &bufferingSource{}
-	conn.source, conn.watchedSince = source, start
+	conn.features.Buffering, conn.watchedSince = source, start
 	for _, step := range []struct {
 		after               time.Duration
 		isBuffering, hasErr bool
@@ -442,6 +439,10 @@ type resumingSource struct {
 	t        *testing.T
 	isClosed atomic.Bool
 	follows  *atomic.Int32 // counts the sources that have followed a closed one
+}
+
+func (s *resumingSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: s}
 }
 
 func (s *resumingSource) Description() *sdp.Session { return parseSDP(s.t, sdpHead+sdpH264) }

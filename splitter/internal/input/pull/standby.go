@@ -28,7 +28,7 @@ const (
 // A standbySink is the live.Sink of a connection that replaces one that still plays. It discards the media up to a
 // keyframe, and then mutes the old connection and takes its place, so that the video does not freeze.
 //
-// An exact switch neither loses nor repeats a frame; see live.Feed.NeedsExactMove. The connection that reaches the
+// An exact switch neither loses nor repeats a frame; see canContinue. The connection that reaches the
 // keyframe first waits for the other. With MPEG-TS the new one simply falls behind, and the splicer drops what it
 // repeats. Audio is joined by its content, since over UDP it has no order relative to the video. An old process also
 // moves this way to its successor, from the one before or from another edge.
@@ -37,15 +37,18 @@ type standbySink struct {
 	video     int // the track with the keyframes, or -1
 	deadline  time.Time
 
-	isExact  bool
-	joinedAt moment.Time   // of the first packet
-	meeting  chan struct{} // passes from the old connection to the new one at a keyframe
-	oldKey   uint32        // the timestamp at which the old one has last waited; guarded by its mu
-	waitEnd  moment.Time   // of that wait, at the latest
+	isExact     bool
+	joinedAt    moment.Time   // of the first packet
+	meeting     chan struct{} // passes from the old connection to the new one at a keyframe
+	oldKey      uint32        // the timestamp of the old one's last keyframe; guarded by its mu
+	waitEnd     moment.Time   // of its last wait, at the latest
+	passedKeyAt moment.Time   // when it last had a keyframe too early to wait at
 
 	decide    sync.Once // switches, or rules that out
 	isActive  atomic.Bool
 	activated chan struct{}
+	// hasOldStopped is set at an exact switch if the old connection has fallen silent since the new one was opened.
+	hasOldStopped bool
 
 	mu      sync.Mutex
 	reports map[int]senderReport // the latest one of each track before the switch
@@ -78,22 +81,25 @@ type senderReport struct {
 }
 
 func (s *upstreamSession) newStandby(old *upstreamSession) *standbySink {
-	isSamePull := old.isSuccessor || s.isSuccessor && old.isOtherEdge()
-	if old.tsTrack >= 0 && old.isPeer() && s.isPeer() { // it switches in mid-GOP, where a gap would cost the rest
-		isSamePull = true
-	}
 	return &standbySink{
 		old: old, next: s, deadline: time.Now().Add(keyframeTimeout), activated: make(chan struct{}),
 		reports: map[int]senderReport{}, meeting: make(chan struct{}),
-		isExact: s.sup.feed.NeedsExactMove() && !s.isOtherURL || isSamePull,
+		isExact: s.canContinue(old),
 		passed:  map[int]recentPackets{}, held: map[int]recentPackets{},
 		video: slices.IndexFunc(s.sdp.Media, func(m sdp.Media) bool { return m.Type == "video" && m.IsPlayable() }),
 	}
 }
 
+// canContinue reports whether the switch from old to s should be exact. Two origins may differ in their frames or their
+// delay. At an exclusive source the old session has ended, and the wait would only lose the first keyframe.
+func (s *upstreamSession) canContinue(old *upstreamSession) bool {
+	isPlanned := (old.isPeer() || s.isPeer()) && !s.sup.isExclusive(s.link)
+	return (isPlanned || s.sup.feed.NeedsExactMove()) && !s.isOtherURL
+}
+
 // replace plays the connection, and returns when it has replaced old as the feed's source.
 func (s *upstreamSession) replace(ctx context.Context, old *upstreamSession) error {
-	_, isResumable := s.source.(live.ResumableSource)
+	isResumable := s.features.Resumable != nil
 	if isResumable && old.isDraining && !s.isRTMPOrigin() {
 		old.closeSource() // s was described by its media, and continues where old has stopped
 		return s.play(ctx, s.sup.feed.Attach(s.sdp))
@@ -163,8 +169,8 @@ func (k *standbySink) canSwitchAt(track int, pkt []byte, now time.Time) bool {
 	if codec == rtp.Other || codec == rtp.MP2T {
 		return true
 	}
-	earliest := now.Add(-maxSkew) // the old connection may have had this keyframe then, and must have waited at it
-	return track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, earliest)
+	hasOldPassed := now.Sub(k.passedKeyAt.Load()) <= maxSkew // that may have been this keyframe
+	return track == k.video && isKeyframe(&k.next.sdp.Media[track], pkt) && k.hasSettled(now) && !hasOldPassed
 }
 
 // isOldSilent reports whether the old connection has stalled. Its wait for the new one does not count.
@@ -179,9 +185,9 @@ func (k *standbySink) hasSettled(now time.Time) bool {
 	return !k.isExact || !at.IsZero() && now.Sub(at) >= maxSkew
 }
 
-// isKeyframe reports whether a packet of either connection belongs to a keyframe at which they can switch.
-func (k *standbySink) isKeyframe(m *sdp.Media, pkt []byte, now time.Time) bool {
-	if m.Type != "video" || !k.hasSettled(now) {
+// isKeyframe reports whether a packet belongs to a keyframe.
+func isKeyframe(m *sdp.Media, pkt []byte) bool {
+	if m.Type != "video" {
 		return false
 	}
 	codec, payload := rtp.CodecOf(m.Encoding), rtp.Payload(pkt)
@@ -190,7 +196,7 @@ func (k *standbySink) isKeyframe(m *sdp.Media, pkt []byte, now time.Time) bool {
 
 // awaitOld reports whether the new connection continues the old one exactly with a packet, once it returns.
 func (k *standbySink) awaitOld(track int, pkt []byte, now time.Time) bool {
-	isAtKeyframe := track == k.video && k.isKeyframe(&k.next.sdp.Media[track], pkt, now)
+	isAtKeyframe := track == k.video && isKeyframe(&k.next.sdp.Media[track], pkt) && k.hasSettled(now)
 	if k.old.tsTrack < 0 && !isAtKeyframe {
 		return false // the old one would not stop here, so whatever it delivered during the wait would be repeated
 	}
@@ -207,10 +213,14 @@ func (k *standbySink) awaitOld(track int, pkt []byte, now time.Time) bool {
 func (k *standbySink) takesOverAt(track int, pkt []byte, now time.Time) bool {
 	k.remember(k.passed, track, pkt)
 	isCandidate := k.isExact && k.old.tsTrack < 0 && track < len(k.old.sdp.Media) && rtp.Payload(pkt) != nil
-	if !isCandidate || !k.isKeyframe(&k.old.sdp.Media[track], pkt, now) || rtp.Timestamp(pkt) == k.oldKey {
+	if !isCandidate || !isKeyframe(&k.old.sdp.Media[track], pkt) || rtp.Timestamp(pkt) == k.oldKey {
 		return false
 	}
 	k.oldKey = rtp.Timestamp(pkt)
+	if !k.hasSettled(now) {
+		k.passedKeyAt.Store(now)
+		return false
+	}
 	k.waitEnd.Store(time.Now().Add(maxSkew))
 	select {
 	case k.meeting <- struct{}{}:
@@ -229,6 +239,8 @@ func (k *standbySink) hasTakenPort() bool {
 }
 
 func (k *standbySink) activate(isContinuous bool) {
+	last, _ := k.old.lastDelivery()
+	k.hasOldStopped = k.isExact && (last.Sub(k.joinedAt.Load()) < maxSkew/2 || k.isOldSilent(time.Now()))
 	k.old.mute()
 	k.next.flow = k.old.flow
 	if isContinuous {

@@ -18,6 +18,13 @@ import (
 	"weir/splitter/internal/media/flow"
 )
 
+// newTestSession returns a session of f that has no source.
+func newTestSession(f *openedFeed) *upstreamSession {
+	return &upstreamSession{
+		sup: f.sup, link: &proxy.Link{}, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2),
+	}
+}
+
 // A recorded feed gets each frame once, whichever connection is ahead in each track, and although the new one starts in
 // a GOP cache. The timestamps stay evenly spaced, or else packagers would drop audio or insert silence.
 func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
@@ -25,9 +32,6 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 	for _, lag := range []time.Duration{-300 * time.Millisecond, -time.Millisecond, 0, 300 * time.Millisecond} {
 		synctest.Test(t, func(t *testing.T) {
 			f, began := newUpFeed(t, testOptions{}, newFakeOrigin().upstream()), time.Now()
-			connect := func() *upstreamSession {
-				return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
-			}
 			send := func(to live.Sink, first int, lag time.Duration, tracks ...int) {
 				for n := first; n < frames; n++ {
 					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
@@ -50,7 +54,7 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 					}
 				}
 			}
-			old, reader := connect(), f.Flow.NewReader()
+			old, reader := newTestSession(f), f.Flow.NewReader()
 			old.flow = f.Attach(f.SDP)
 			reader.Start(f.Flow.FindStart(flow.StartBurst, began))
 			var wg sync.WaitGroup
@@ -58,8 +62,8 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 			proxy.Sleep(t.Context(), interval)
 			reader.Ready()
 			proxy.Sleep(t.Context(), (2*gop-4)*interval)
-			old.isSuccessor = true // which has the effect of a recording
-			k := connect().newStandby(old)
+			old.link.Mark = "peer"
+			k := newTestSession(f).newStandby(old)
 			old.successor.Store(k)
 			wg.Go(func() { send(k, gop, lag*6/5-interval, 1) })
 			send(k, gop, lag, 0)
@@ -88,19 +92,16 @@ func TestSwitchOfRecordedFeedIsExact(t *testing.T) {
 	}
 }
 
-// The old connection may wait at a keyframe that the new one lets pass. That wait and the interval before it are not
-// the silence of a source that has stalled.
+// The old connection may pass a keyframe that the new one gets only later. Its wait at the next one, and the interval
+// before that, are not the silence of a source that has stalled.
 func TestSwitchIsExactWheneverItBegins(t *testing.T) {
 	const frames, gop, interval = 25, 5, 200 * time.Millisecond
 	for joinAt := gop; joinAt < 2*gop; joinAt++ {
 		synctest.Test(t, func(t *testing.T) {
 			f, began := newUpFeed(t, testOptions{}, newFakeOrigin().upstream()), time.Now()
-			connect := func() *upstreamSession {
-				return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
-			}
-			old := connect()
-			old.flow, old.isSuccessor = f.Attach(f.SDP), true
-			k := connect().newStandby(old)
+			old := newTestSession(f)
+			old.flow, old.link.Mark = f.Attach(f.SDP), "peer"
+			k := newTestSession(f).newStandby(old)
 			send := func(to live.Sink, first int, lag time.Duration) {
 				for n := first; n < frames; n++ {
 					proxy.Sleep(t.Context(), time.Until(began.Add(time.Duration(n)*interval+lag)))
@@ -153,12 +154,9 @@ func frameNumbers(reader *flow.Reader) (all []byte) {
 func TestSwitchBeforeFirstFrameRepeatsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newUpFeed(t, testOptions{}, newFakeOrigin().upstream())
-		connect := func() *upstreamSession {
-			return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
-		}
-		old := connect()
-		old.flow, old.isSuccessor = f.Attach(f.SDP), true
-		k := connect().newStandby(old)
+		old := newTestSession(f)
+		old.flow, old.link.Mark = f.Attach(f.SDP), "peer"
+		k := newTestSession(f).newStandby(old)
 		old.successor.Store(k)
 		keyframe := livetest.RTPPacket(byte(f.SDP.Media[k.video].PayloadType)|0x80, 0, []byte{0x65, 0x88})
 		var wg sync.WaitGroup
@@ -177,12 +175,9 @@ func TestSwitchInMidGOPWaitsForAKeyframe(t *testing.T) {
 	const gop = 5
 	synctest.Test(t, func(t *testing.T) {
 		f := newUpFeed(t, testOptions{}, newFakeOrigin().upstream())
-		connect := func() *upstreamSession {
-			return &upstreamSession{sup: f.sup, sdp: f.SDP, tsTrack: -1, lastPacket: make([]moment.Time, 2)}
-		}
-		old := connect()
-		old.flow, old.isSuccessor = f.Attach(f.SDP), true
-		k := connect().newStandby(old)
+		old := newTestSession(f)
+		old.flow, old.link.Mark = f.Attach(f.SDP), "peer"
+		k := newTestSession(f).newStandby(old)
 		send := func(to live.Sink, first, last int) {
 			for n := first; n <= last; n++ {
 				to.Packet(k.video, videoFrame(&f.SDP.Media[k.video], n, gop), time.Now())

@@ -35,7 +35,9 @@ type cameraMode struct {
 
 func (c *scriptedCamera) SourceTarget(string) string { return c.mode.Load().target }
 
-func (*scriptedCamera) Source(string) bool          { return true }
+func (*scriptedCamera) Source(string) bool            { return true }
+func (*scriptedCamera) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
 func (c *scriptedCamera) Description() *sdp.Session { return c.sdp }
 func (*scriptedCamera) Close()                      {}
 
@@ -65,7 +67,7 @@ func startScriptedCamera(t *testing.T, mode cameraMode) (*scriptedCamera, *live.
 	}
 	c.mode.Store(&mode)
 	u := New(Config{Open: c.open, Timeout: time.Second, ReconnectTimeout: 30 * time.Second})
-	r := livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: c}, livetest.NoBatch)
+	r := livetest.NewRegistry(t, live.RegistryConfig{Pull: u.Pull, Upstream: c, Origins: c, Catalog: c}, livetest.NoBatch)
 	proxytest.Go(t, func(ctx context.Context) { r.KeepAlive(ctx, "/cam") })
 	return c, r
 }

@@ -23,6 +23,8 @@ type lateAudioSource struct {
 	expected      live.ExpectedTracks
 }
 
+func (*lateAudioSource) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
 func (s *lateAudioSource) Description() *sdp.Session { return s.sdp }
 func (s *lateAudioSource) Close()                    {}
 

@@ -13,7 +13,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
-	"weir/proxy/traffic/builtin"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/transport/netio"
@@ -34,11 +33,6 @@ func NewRegistry(t testing.TB, cfg live.RegistryConfig, newBatch func() flow.Dat
 		}
 	}
 	cfg.Upstream, cfg.Peers = cmp.Or(cfg.Upstream, env.Upstream), env.Peers
-	found := builtin.Unwrap(proxy.Env{Upstream: cfg.Upstream})
-	cfg.Neighbors = found.Neighbors
-	cfg.Origins = found.Origins
-	cfg.Catalog = found.Catalog
-	cfg.Uplink = found.Uplink
 	cfg.Log, cfg.Metrics = cmp.Or(cfg.Log, env.Log), cmp.Or(cfg.Metrics, env.Metrics)
 	cfg.Linger, cfg.IgnoreQuery = cmp.Or(cfg.Linger, time.Second), proxy.QueryFilter{"*"}
 	cfg.Pool = flow.NewFanoutPool(runtime.GOMAXPROCS(0), 0)

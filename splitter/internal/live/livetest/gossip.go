@@ -56,3 +56,7 @@ func (p gossipPeer) Told(topic string) iter.Seq2[string, []byte] {
 		}
 	}
 }
+
+func (p gossipPeer) Retain(topic string, b []byte) { p.Tell("="+topic, b, 24*time.Hour) }
+
+func (p gossipPeer) Retained(topic string) iter.Seq2[string, []byte] { return p.Told("=" + topic) }

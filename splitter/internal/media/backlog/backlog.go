@@ -1,5 +1,5 @@
 // Package backlog decides where the viewers of a progressive stream start, and where slow ones skip to. The stream
-// is a [weir/splitter/chain] list, in which a viewer's position keeps later items in memory, up to MaxRetained.
+// is a list of [Link] items, in which a viewer's position keeps later items in memory, up to MaxRetained.
 package backlog
 
 import (

@@ -7,7 +7,6 @@ import (
 
 // The reasons why a track yields no frames.
 var (
-	ErrUnsupported     = errors.New("the codec is not supported in this format")
 	ErrNoKeyframe      = errors.New("waiting for a keyframe")
 	ErrPacketLoss      = errors.New("waiting for a keyframe without packet loss")
 	ErrNoParameterSets = errors.New("no parameter sets yet")

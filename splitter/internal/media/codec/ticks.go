@@ -11,7 +11,8 @@ func Rescale(ticks int64, from, to int) int64 {
 	return ticks/int64(from)*int64(to) + ticks%int64(from)*int64(to)/int64(from)
 }
 
-// Ticks converts d to ticks of a clock rate, rounding toward zero. [weir/proxy/format/rtp.Ticks] rounds to the nearest tick.
+// Ticks converts d to ticks of a clock rate, rounding toward zero. [weir/proxy/format/rtp.Ticks] rounds to the nearest
+// tick.
 func Ticks(d time.Duration, rate int) int64 { return Rescale(int64(d), int(time.Second), rate) }
 
 // UnwrapPTS returns the timestamp closest to near that has the same low 33 bits as pts.

@@ -29,8 +29,8 @@ type Decoder struct {
 	slots   chan struct{}
 }
 
-// NewDecoder returns a decoder that runs program, which must accept ffmpeg's arguments. If program is empty or not found, JPEG
-// always fails.
+// NewDecoder returns a decoder that runs program, which must accept ffmpeg's arguments. If program is empty or not
+// found, JPEG always fails.
 func NewDecoder(program string) *Decoder {
 	return &Decoder{5 * time.Second, new(Find(program)), make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))}
 }

@@ -13,7 +13,28 @@ type gopCacheBudget struct {
 	used    atomic.Int64
 	rings   atomic.Int64 // number of rings with a reservation
 	dropped atomic.Int64 // number of times that a ring had to drop its cache
+
+	idle, idleGOPs atomic.Int64 // the number of rings with a packetRing.idleGOP, and their sum
 }
+
+// maxIdleHistories is how many streams without viewers keep their usual history. It serves only a stream's first HLS
+// viewer, and takes most of its memory.
+const maxIdleHistories = 32
+
+// setIdleGOP records the bytes of the last GOP of r while it has no receivers, or else 0.
+func (b *gopCacheBudget) setIdleGOP(r *packetRing, size int64) {
+	if b == nil {
+		return
+	}
+	b.idle.Add(min(size, 1) - min(r.idleGOP, 1))
+	b.idleGOPs.Add(size - r.idleGOP)
+	r.idleGOP = size
+}
+
+func (b *gopCacheBudget) hasManyIdle() bool { return b != nil && b.idle.Load() > maxIdleHistories }
+
+// isCrowdedByIdle reports whether isCrowded would hold if the idle rings kept their usual three GOPs.
+func (b *gopCacheBudget) isCrowdedByIdle() bool { return b.max > 0 && 3*b.idleGOPs.Load() > b.max/8 }
 
 // reserve records that ring r's GOP cache now takes size bytes, and reports whether the memory budget allows that.
 func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {

@@ -200,6 +200,48 @@ func TestHistoryIsShortWhenCrowded(t *testing.T) {
 	}
 }
 
+// Many streams without viewers keep one GOP less. Their playlists start with one segment, at which some players stall,
+// only where full histories would cause that too. A few streams, short GOPs and streams with viewers lose nothing.
+func TestHistoryOfIdleStreams(t *testing.T) {
+	const roomy, tight = 64 << 20, 7 << 20
+	for _, c := range []struct {
+		streams   int
+		gop       time.Duration
+		hasViewer bool
+		budget    int64
+		want      int // GOPs
+	}{
+		{maxIdleHistories, 2 * time.Second, false, roomy, 2},
+		{maxIdleHistories + 1, 2 * time.Second, false, roomy, 1},
+		{maxIdleHistories + 1, 2 * time.Second, false, tight, 0},
+		{maxIdleHistories + 1, time.Second, false, roomy, 5},
+		{maxIdleHistories + 2, 2 * time.Second, true, tight, 2},
+	} {
+		budget, now := &gopCacheBudget{max: c.budget}, time.Now()
+		var rings []*packetRing
+		for i := range c.streams {
+			r := newRing()
+			r.budget, r.hasReceivers = budget, func() bool { return i == 0 && c.hasViewer }
+			rings = append(rings, r)
+		}
+		for range 8 {
+			now = now.Add(c.gop)
+			for _, r := range rings {
+				cacheGOP(r, 10, now)
+			}
+		}
+		if r := rings[0]; len(r.history) != c.want || r.isHistoryShort.Load() != (c.want == 0) {
+			t.Errorf("%+v: %d GOPs are kept, short %t", c, len(r.history), r.isHistoryShort.Load())
+		}
+		for _, r := range rings {
+			r.dropCache()
+		}
+		if n, size := budget.idle.Load(), budget.idleGOPs.Load(); n != 0 || size != 0 {
+			t.Errorf("%+v: %d streams with %d bytes still count as idle", c, n, size)
+		}
+	}
+}
+
 // When memory is free again, a new HLS viewer must not wait for the history that has been dropped.
 func TestHistoryIsShortUntilItHasGrown(t *testing.T) {
 	r, now := newRing(), time.Now()

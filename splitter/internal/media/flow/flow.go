@@ -40,6 +40,7 @@ type Flow struct {
 	publish      func()                 // called after each publication with mu held; must not block
 	largePackets atomic.Bool            // a packet was too large for a UDP datagram
 	title        atomic.Pointer[string] // now-playing title; nil if the source has sent none
+	lostHistory  atomic.Pointer[Reader] // see NewReaderAcrossLoss
 
 	label         func(*sdp.Session) *sdp.Session // may be nil
 	visible       *sdp.Session
@@ -145,6 +146,7 @@ func (f *Flow) newEpoch(now time.Time) {
 
 // SourceLost drops the GOP cache after the source disconnects, so that new viewers do not start with stale video.
 func (f *Flow) SourceLost() {
+	f.keepLostHistory()
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.flush(time.Now()) // an idle flow has no timer for its last packets

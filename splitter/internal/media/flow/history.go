@@ -39,10 +39,16 @@ func (r *packetRing) archiveGOP(now time.Time) {
 	if r.gop.s == nil {
 		return
 	}
+	mayWait := r.mayDelayFirstViewer(now)
+	if mayWait && r.budget.isCrowdedByIdle() {
+		r.dropHistory()
+		r.isHistoryShort.Store(true)
+		return
+	}
 	r.history = append(r.history, keyframePosition{r.gop, r.gopTime})
 	keep := max(videoHistory, segmentHistory-now.Sub(r.gopTime))
 	r.isCrowded = r.budget.isCrowded()
-	if r.isCrowded {
+	if r.isCrowded || mayWait {
 		keep = shortVideoHistory
 	}
 	for len(r.history) > 1 && now.Sub(r.history[1].at) >= keep {
@@ -50,6 +56,17 @@ func (r *packetRing) archiveGOP(now time.Time) {
 	}
 	isRegrowing := r.isHistoryShort.Load() && now.Sub(r.history[0].at) < keep
 	r.isHistoryShort.Store(r.isCrowded || isRegrowing)
+}
+
+// mayDelayFirstViewer reports, at the end of a GOP, whether r is one of many idle streams, and each GOP makes a
+// segment. It then keeps one GOP less, which delays its first HLS viewer by at most that.
+func (r *packetRing) mayDelayFirstViewer(now time.Time) bool {
+	var size int64
+	if r.hasReceivers != nil && !r.hasReceivers() {
+		size = r.writePosition().offset() - r.gopOffset
+	}
+	r.budget.setIdleGOP(r, size)
+	return size > 0 && r.budget.hasManyIdle() && now.Sub(r.gopTime) >= shortVideoHistory
 }
 
 // HasShortHistory reports whether the flow keeps less than usual before its newest keyframe, to save memory.
@@ -103,4 +120,23 @@ func (r *packetRing) updateAudioHistory(before, head ringCursor, now time.Time) 
 	} else if old := r.historyStart.Load(); old == nil || *old != first {
 		r.historyStart.Store(new(first))
 	}
+}
+
+// lostHistoryTTL is how long the history outlasts the loss of a source. HLS players reload their playlist sooner.
+const lostHistoryTTL = 3 * time.Second
+
+func (f *Flow) keepLostHistory() {
+	r := new(f.NewHistoryReader())
+	if f.lostHistory.CompareAndSwap(nil, r) {
+		time.AfterFunc(lostHistoryTTL, func() { f.lostHistory.CompareAndSwap(r, nil) })
+	}
+}
+
+// NewReaderAcrossLoss is NewHistoryReader, but one caller also gets the history of a source that has just been lost.
+// That source may be the edge in whose place this one now packages the stream.
+func (f *Flow) NewReaderAcrossLoss() Reader {
+	if r := f.lostHistory.Swap(nil); r != nil {
+		return *r
+	}
+	return f.NewHistoryReader()
 }

@@ -47,8 +47,9 @@ type packetRing struct {
 	omitsHistory   atomic.Bool // see Flow.OmitHistory
 	audioOnly      bool
 
-	budget       *gopCacheBudget // may be nil; writer only, like the next two fields
+	budget       *gopCacheBudget // may be nil; writer only, like the next three fields
 	reserved     int64           // bytes reserved in budget
+	idleGOP      int64           // bytes of the last GOP if it had no receivers at its end, or else 0
 	hasReceivers func() bool     // nil counts as true
 }
 
@@ -77,8 +78,8 @@ func (r *packetRing) append(channel uint8, size int) []byte {
 // source's jumps and drift.
 func (r *packetRing) setShift(shift uint32) { r.tail.index[r.tail.n-1].shift = shift }
 
-// slabBursts is about how many bursts a slab holds. Larger slabs waste memory at both ends of the ring, and smaller ones
-// between them.
+// slabBursts is about how many bursts a slab holds. Larger slabs waste memory at both ends of the ring, and smaller
+// ones between them.
 const slabBursts = 8
 
 // addSlab starts a new slab of at least need bytes. Its index has room for packets of half the size of those in the
@@ -136,6 +137,7 @@ func (r *packetRing) markKeyframe(c ringCursor, now time.Time) {
 func (r *packetRing) markStart(c ringCursor, now time.Time) {
 	if r.omitsHistory.Load() {
 		r.dropHistory()
+		r.budget.setIdleGOP(r, 0)
 	} else {
 		r.archiveGOP(now)
 	}
@@ -151,6 +153,7 @@ func (r *packetRing) dropCache() {
 	r.key.Store(nil)
 	r.dropHistory()
 	r.budget.reserve(r, 0)
+	r.budget.setIdleGOP(r, 0)
 }
 
 // publish makes all appended packets visible to readers.

@@ -108,12 +108,6 @@ func (s *AudioDepacketizer) setAACConfig(config []byte) (ok bool) {
 	return true
 }
 
-// CopyAACConfig switches to the AAC configuration that another depacketizer of the same track has found.
-func (s *AudioDepacketizer) CopyAACConfig(from *AudioDepacketizer) { s.setAACConfig(from.Config) }
-
-// ADTS returns the current AAC configuration, and reports whether ADTS can express it.
-func (s *AudioDepacketizer) ADTS() (codec.ADTSConfig, bool) { return s.adts, s.fitsADTS }
-
 // depacketizeAAC extracts the frames of a payload (RFC 3640 §3.2).
 func (s *AudioDepacketizer) depacketizeAAC(p []byte, put func(frame []byte)) {
 	l := &s.layout

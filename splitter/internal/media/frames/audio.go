@@ -11,23 +11,9 @@ import (
 	"weir/splitter/internal/media/codec"
 )
 
-// An AudioCodec is an audio encoding name from SDP, in upper case.
-type AudioCodec = media.Codec
-
-// The supported audio codecs.
-const (
-	AAC   = media.AAC // also stands for LATM
-	MPEG  = media.MPEGAudio
-	AC3   = media.AC3
-	EAC3  = media.EAC3
-	Opus  = media.Opus // also stands for multiopus
-	Mulaw = media.Mulaw
-	Alaw  = media.Alaw
-)
-
 // An AudioDepacketizer extracts the frames from the RTP packets of one audio track. Its Voice field is the codec.
 type AudioDepacketizer struct {
-	Voice    AudioCodec
+	Voice    media.Codec
 	Rate     int // RTP clock rate
 	Channels int // from the SDP; at least 1
 
@@ -73,7 +59,7 @@ func newAudioDepacketizer(t *media.Track) *AudioDepacketizer {
 	}
 	s := &AudioDepacketizer{Voice: t.Codec, Rate: t.ClockRate, Channels: max(1, t.Channels)}
 	switch s.Voice {
-	case Opus: // always stereo in RTP
+	case media.Opus: // always stereo in RTP
 		s.Channels = 2
 	case media.MultiOpus:
 		mapping := codec.ParseOpusMapping(codec.FmtpValue(t.Config, "num_streams"),
@@ -81,15 +67,15 @@ func newAudioDepacketizer(t *media.Track) *AudioDepacketizer {
 		if mapping == nil {
 			return nil
 		}
-		s.Voice, s.Channels, s.Config = Opus, mapping.Channels(), mapping
-	case AAC:
+		s.Voice, s.Channels, s.Config = media.Opus, mapping.Channels(), mapping
+	case media.AAC:
 		if !s.configureAAC(t.Config) {
 			return nil
 		}
 	case media.LATM:
-		s.Voice = AAC
+		s.Voice = media.AAC
 		s.configureLATM(t.Config)
-	case MPEG, AC3, EAC3, Mulaw, Alaw:
+	case media.MPEGAudio, media.AC3, media.EAC3, media.Mulaw, media.Alaw:
 	default:
 		return nil
 	}
@@ -122,19 +108,19 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 	if isStale {
 		return
 	}
-	if afterLoss || (s.Voice == AAC || s.Voice == EAC3) && ts != s.partialTS {
+	if afterLoss || (s.Voice == media.AAC || s.Voice == media.EAC3) && ts != s.partialTS {
 		s.partial, s.partialTS = s.partial[:0], ts
 	}
 	hasFrame := false
 	emit := func(frame []byte, ticks int) {
-		if ticks > 0 && len(frame) > 0 && (s.Voice != AAC || len(frame) <= codec.MaxAACFrame) {
+		if ticks > 0 && len(frame) > 0 && (s.Voice != media.AAC || len(frame) <= codec.MaxAACFrame) {
 			put(frame, ts, ticks)
 			hasFrame = true
 		}
 		ts += uint32(ticks)
 	}
 	switch p := rtp.Payload(pkt); s.Voice {
-	case AAC:
+	case media.AAC:
 		emitAAC := func(frame []byte) { s.stripADTS(frame, emit) }
 		if s.latm != nil {
 			s.depacketizeLATM(pkt, afterLoss, emitAAC)
@@ -142,15 +128,15 @@ func (s *AudioDepacketizer) Depacketize(pkt []byte, put func(frame []byte, ts ui
 			s.depacketizeAAC(p, emitAAC)
 		}
 		s.countBarren(hasFrame)
-	case Opus:
+	case media.Opus:
 		emit(p, OpusTicks(p))
-	case Mulaw, Alaw:
+	case media.Mulaw, media.Alaw:
 		emit(p, len(p)/s.Channels)
-	case MPEG:
+	case media.MPEGAudio:
 		s.depacketizeMPEG(p, emit)
-	case AC3:
+	case media.AC3:
 		s.depacketizeAC3(p, emit)
-	case EAC3:
+	case media.EAC3:
 		s.depacketizeEAC3(p, ts, put)
 	}
 }

@@ -6,9 +6,6 @@ import (
 	"weir/splitter/internal/media"
 )
 
-// MaxReorderDepth is the largest number of frames that can be reordered (H.264 §A.3.1, H.265 §A.4.2).
-const MaxReorderDepth = media.MaxReorderDepth
-
 // A dtsEstimator derives DTS from PTS. RTP carries only PTS, and with B-frames the two differ. With a reorder depth of
 // n, a frame's DTS is the (n+1)th largest PTS seen so far, so no look-ahead is needed.
 type dtsEstimator struct {
@@ -21,7 +18,7 @@ type dtsEstimator struct {
 // reset discards the earlier PTS values, at the start of the stream or after a gap. The next frame, which has the given
 // PTS, needs depth earlier values for its DTS, so reset makes them up: one frame duration apart, ending just before it.
 func (e *dtsEstimator) reset(pts int64, depth, frameDuration int) {
-	e.depth = max(e.depth, min(depth, MaxReorderDepth))
+	e.depth = max(e.depth, min(depth, media.MaxReorderDepth))
 	e.recentPTS = e.recentPTS[:0]
 	for i := e.depth; i > 0; i-- {
 		e.recentPTS = append(e.recentPTS, pts-int64(i*frameDuration))
@@ -41,9 +38,9 @@ func (e *dtsEstimator) startGOP(declared int) {
 func (e *dtsEstimator) next(pts int64) int64 {
 	i, _ := slices.BinarySearch(e.recentPTS, pts)
 	e.recentPTS = slices.Insert(e.recentPTS, i, pts)
-	e.needed[0] = min(max(e.needed[0], len(e.recentPTS)-1-i), MaxReorderDepth)
+	e.needed[0] = min(max(e.needed[0], len(e.recentPTS)-1-i), media.MaxReorderDepth)
 	e.depth = max(e.depth, e.needed[0])
-	if len(e.recentPTS) > MaxReorderDepth+1 {
+	if len(e.recentPTS) > media.MaxReorderDepth+1 {
 		e.recentPTS = slices.Delete(e.recentPTS, 0, 1)
 	}
 	e.lastDTS = max(e.recentPTS[max(0, len(e.recentPTS)-1-e.depth)], e.lastDTS+1)

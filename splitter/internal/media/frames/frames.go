@@ -13,22 +13,7 @@ package frames
 
 import (
 	"strconv"
-
-	"weir/proxy/format/rtp"
-	"weir/splitter/internal/media"
-	"weir/splitter/internal/media/codec"
 )
-
-// VideoParams holds a video track's parameter sets and the values parsed from them. It is immutable.
-type VideoParams = media.VideoParams
-
-// ErrNoParameterSets means that a parameter set that decoders need is missing.
-var ErrNoParameterSets = codec.ErrNoParameterSets
-
-// ParseVideoParams parses parameter sets, which must be in the order VPS, SPS, PPS.
-func ParseVideoParams(c rtp.Codec, sets [][]byte) (*VideoParams, error) {
-	return media.ParseVideoParams(c, sets)
-}
 
 // TimelineStart is the earliest PTS, in ticks. It leaves room for a DTS that precedes the first PTS.
 const TimelineStart = 1 << 20
@@ -62,9 +47,6 @@ func (t *TimestampUnwrapper) Advance(ts uint32, rate int, limit int64) (at int64
 	}
 	return at, contiguous
 }
-
-// Line is the name under which [VideoDepacketizer] embeds its TimestampUnwrapper.
-type Line = TimestampUnwrapper
 
 func atoi(s string) int {
 	n, _ := strconv.Atoi(s) // a missing or invalid value is 0

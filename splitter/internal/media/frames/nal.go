@@ -8,9 +8,6 @@ import (
 	"weir/splitter/internal/media/codec"
 )
 
-// NALType returns the type of an H.264 or H.265 NAL unit, given its first byte.
-func NALType(c rtp.Codec, first byte) byte { return codec.NALType(c, first) }
-
 // addNALs appends the NAL units of a payload, each after its length.
 func (a *videoFrameAssembler) addNALs(p []byte) {
 	if !codec.SplitNALs(a.codec, p, a.addNALPart) {
@@ -89,7 +86,7 @@ func (a *videoFrameAssembler) containsStartCode(nal []byte) bool {
 
 // isKey reports whether a NAL unit is an IDR slice, or for H.265 also a BLA or CRA slice.
 func (a *videoFrameAssembler) isKey(nal []byte) bool {
-	kind := NALType(a.codec, nal[0])
+	kind := codec.NALType(a.codec, nal[0])
 	if a.codec == rtp.H265 {
 		return kind >= 16 && kind <= 21
 	}
@@ -98,7 +95,7 @@ func (a *videoFrameAssembler) isKey(nal []byte) bool {
 
 // noteNAL updates the frame's flags and the parameter sets from a complete NAL unit.
 func (a *videoFrameAssembler) noteNAL(nal []byte) {
-	kind, header := NALType(a.codec, nal[0]), codec.NALHeaderLen(a.codec)
+	kind, header := codec.NALType(a.codec, nal[0]), codec.NALHeaderLen(a.codec)
 	switch isH265 := a.codec == rtp.H265; {
 	case len(nal) <= header:
 	case a.isSlice(nal):

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"weir/proxy/format/rtp"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
 )
 
@@ -118,20 +119,20 @@ func (p *Packetizer) WriteSparse(frame []byte, duration time.Duration, ts uint32
 const maxAudioHeader = 4
 
 // WriteAudio emits an audio frame, fragmented if necessary.
-func (p *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, emit func(pkt []byte)) {
-	for audioCodec == EAC3 { // each syncframe is fragmented on its own
+func (p *Packetizer) WriteAudio(audioCodec media.Codec, frame []byte, ts uint32, emit func(pkt []byte)) {
+	for audioCodec == media.EAC3 { // each syncframe is fragmented on its own
 		h, ok := codec.ParseAC3(frame)
 		if !ok || h.Size >= len(frame) {
 			break
 		}
-		p.WriteAudio(EAC3, frame[:h.Size], ts, emit)
+		p.WriteAudio(media.EAC3, frame[:h.Size], ts, emit)
 		if next, ok := codec.ParseAC3(frame[h.Size:]); ok && next.IsPrimary() {
 			ts += uint32(h.Samples)
 		}
 		frame = frame[h.Size:]
 	}
 	fragmentSize := p.fragmentSize(maxAudioHeader)
-	if audioCodec != AAC && audioCodec != MPEG && audioCodec != AC3 && audioCodec != EAC3 {
+	if audioCodec != media.AAC && audioCodec != media.MPEGAudio && audioCodec != media.AC3 && audioCodec != media.EAC3 {
 		fragmentSize = max(1, len(frame))
 	}
 	for at := 0; at < len(frame); at += fragmentSize {
@@ -143,15 +144,15 @@ func (p *Packetizer) WriteAudio(audioCodec AudioCodec, frame []byte, ts uint32, 
 }
 
 // appendAudioHeader appends the payload header for the fragment at offset at in a frame of size bytes.
-func appendAudioHeader(b []byte, audioCodec AudioCodec, size, at, fragmentSize int) []byte {
+func appendAudioHeader(b []byte, audioCodec media.Codec, size, at, fragmentSize int) []byte {
 	switch audioCodec {
-	case AAC:
+	case media.AAC:
 		return codec.AppendAACHeader(b, size)
-	case MPEG:
+	case media.MPEGAudio:
 		return codec.AppendMPEGAudioHeader(b, at)
-	case AC3:
+	case media.AC3:
 		return codec.AppendAC3Header(b, size, at, fragmentSize)
-	case EAC3:
+	case media.EAC3:
 		return codec.AppendEAC3Header(b, size, fragmentSize)
 	}
 	return b

@@ -6,6 +6,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
+	"weir/splitter/internal/media"
 )
 
 // parseMedia returns the SDP media section for one track.
@@ -28,7 +29,7 @@ func TestAudioRoundTrip(t *testing.T) {
 		var got [][]byte
 		for range 2 {
 			w.WriteAudio(s.Voice, frame, 5, func(pkt []byte) {
-				if n++; len(rtp.Payload(pkt)) > limit && s.Voice != Opus {
+				if n++; len(rtp.Payload(pkt)) > limit && s.Voice != media.Opus {
 					t.Errorf("%s: a payload has %d bytes, want %d at most", info, len(rtp.Payload(pkt)), limit)
 				}
 				s.Depacketize(pkt, func(frame []byte, ts uint32, _ int) {

@@ -19,34 +19,23 @@ type Source interface {
 	PTS(ts uint32, track int) time.Duration
 }
 
-// A Sink takes frames, as a packager does.
+// A Sink takes frames, as a packager does. It embeds media.PlainSink for the methods that it does not need.
 type Sink interface {
-	// Tracks returns the tracks that it takes, video first. Only a TrackAdder gains more.
+	// Tracks returns the tracks that it takes, video first.
 	Tracks() []media.Track
 	// WriteFrame takes a frame, which is valid only during the call and must not be modified.
 	WriteFrame(*media.Frame)
-}
-
-// A TrackAdder is a Sink that takes tracks which start in mid-stream.
-type TrackAdder interface {
-	// AddTracks receives all tracks of the stream, and returns those that it takes from now on.
+	// AddTracks receives all tracks of the stream when more have started, and returns those that it takes from now on.
 	AddTracks([]media.Track) []media.Track
+	// IsEager reports whether it needs no Duration for video. It then gets most frames one frame earlier, without it.
+	IsEager() bool
+	// TakesPromises reports whether the frames of derived tracks may have a promise instead of their data.
+	TakesPromises() bool
+	// FlushFrames is called when no more frames are waiting.
+	FlushFrames()
+	// Finish is called when the source has stopped. It releases the frames that wait for later ones.
+	Finish()
 }
-
-// An EagerSink is a Sink that may need no Duration for video. It then gets most frames one frame earlier, without it.
-type EagerSink interface{ IsEager() bool }
-
-// IsEager reports whether a sink needs no Duration for video.
-func IsEager(s Sink) bool {
-	e, ok := s.(EagerSink)
-	return ok && e.IsEager()
-}
-
-// A Flusher is a Sink that wants to know when no more frames are waiting.
-type Flusher interface{ Flush() }
-
-// A Finisher is a Sink that holds frames until more arrive, and releases them when the source has stopped.
-type Finisher interface{ Finish() }
 
 // A Reader converts the packets of a Source to frames, once for all its sinks. It depacketizes only the tracks that
 // they take. Errors is safe for concurrent use with Work, but no other method is.
@@ -105,10 +94,8 @@ func (r *Reader) addTrack(track media.Track, sink Sink) *trackReader {
 // Offer offers the stream's tracks to the sinks that can take more.
 func (r *Reader) Offer(tracks []media.Track) {
 	for _, sink := range r.sinks {
-		if adder, ok := sink.(TrackAdder); ok {
-			for _, t := range adder.AddTracks(tracks) {
-				r.addTrack(t, sink)
-			}
+		for _, t := range sink.AddTracks(tracks) {
+			r.addTrack(t, sink)
 		}
 	}
 }
@@ -144,9 +131,7 @@ func (r *Reader) Work(limit int) (more bool) {
 
 func (r *Reader) flush() {
 	for _, s := range r.sinks {
-		if f, ok := s.(Flusher); ok {
-			f.Flush()
-		}
+		s.FlushFrames()
 	}
 }
 
@@ -172,11 +157,11 @@ func (r *Reader) depacketize(t *trackReader, pkt []byte) {
 // pushVideo passes each frame to each sink once: at its end if possible and the sink is eager, or else with the next.
 func (r *Reader) pushVideo(t *trackReader, pkt []byte) {
 	if f := t.video.Push(pkt); f != nil {
-		t.writeTo(f, func(s Sink) bool { return !t.video.wasEarly || !IsEager(s) })
+		t.writeTo(f, func(s Sink) bool { return !t.video.wasEarly || !s.IsEager() })
 	}
 	if f, ok := t.video.takeEarly(); ok {
 		r.frame = f
-		t.writeTo(&r.frame, IsEager)
+		t.writeTo(&r.frame, Sink.IsEager)
 	}
 }
 
@@ -192,8 +177,8 @@ func (r *Reader) Finish(takes func(Sink) bool) {
 		}
 	}
 	for _, s := range r.sinks {
-		if f, ok := s.(Finisher); ok && takes(s) {
-			f.Finish()
+		if takes(s) {
+			s.Finish()
 		}
 	}
 }
@@ -215,7 +200,7 @@ func (r *Reader) emit(t *trackReader, data []byte, ts uint32, ticks int) {
 	r.frame.Data = nil // it may be part of the ring
 }
 
-// emitSparse is the inverse of Packetizer.WriteSparse. The frame may be for a later time, so it does not wait for video.
+// emitSparse is the inverse of Packetizer.WriteSparse. The frame may be for later, so it does not wait for video.
 func (r *Reader) emitSparse(t *trackReader, payload []byte, ts uint32) {
 	if len(payload) <= 4 {
 		return

@@ -25,6 +25,7 @@ func (*packetList) PTS(ts uint32, _ int) time.Duration { return media.Time(int64
 
 // A frameList is a Sink that keeps copies of the frames of an H.264 track.
 type frameList struct {
+	media.PlainSink
 	isEager bool
 	frames  []string
 }

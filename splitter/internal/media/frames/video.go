@@ -14,7 +14,7 @@ import (
 // determines its duration.
 type timestampedFrame struct {
 	frameTimes
-	params     *VideoParams // nil if there is no frame
+	params     *media.VideoParams // nil if there is no frame
 	key        bool
 	lacksStart bool // a keyframe whose first slice is not at the start of the picture
 	isRefresh  bool // see media.Frame.IsIntraRefresh
@@ -29,13 +29,13 @@ func (t *timestampedFrame) frame(data []byte) media.Frame {
 // complete and decodable: after packet loss it drops all up to the next keyframe, because browsers and hardware
 // decoders stop at an error that ffmpeg would conceal.
 type VideoDepacketizer struct {
-	Rate int  // ticks per second
-	On   bool // a keyframe has arrived, so frames are being returned
-	Line      // of the frames' PTS
+	Rate               int  // ticks per second
+	On                 bool // a keyframe has arrived, so frames are being returned
+	TimestampUnwrapper      // of the frames' PTS
 
 	encoding string
 	clock    func(ts uint32) int64 // optional: the PTS on the stream's timeline, in ticks
-	params   *VideoParams          // nil until a keyframe arrives with valid parameter sets
+	params   *media.VideoParams    // nil until a keyframe arrives with valid parameter sets
 	timing   videoTimingState
 	err      atomic.Pointer[error] // nil before the first frame or error
 
@@ -234,7 +234,7 @@ func (v *VideoDepacketizer) agreesWith(o *VideoDepacketizer) bool {
 
 // updateParams parses the current parameter sets. If they are invalid, the previous ones stay in use.
 func (v *VideoDepacketizer) updateParams() (ok bool) {
-	params, err := ParseVideoParams(v.current.codec, v.current.sets)
+	params, err := media.ParseVideoParams(v.current.codec, v.current.sets)
 	if err != nil {
 		v.setErr(err)
 		return false

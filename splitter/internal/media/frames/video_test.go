@@ -379,7 +379,7 @@ func TestLenientSPS(t *testing.T) {
 		t.Helper()
 		sets := slices.Clone(c.sets)
 		sets[len(sets)-2] = sps
-		if l, err := ParseVideoParams(rtp.CodecOf(c.name), sets); l.Width != width ||
+		if l, err := media.ParseVideoParams(rtp.CodecOf(c.name), sets); l.Width != width ||
 			errors.Is(err, codec.ErrBadSPS) != (width == 0) {
 			t.Errorf("%s, %s: width %d, %v", c.name, name, l.Width, err)
 		}
@@ -460,7 +460,7 @@ func FuzzVideo(f *testing.F) {
 			rtp.H264: {append([]byte{0x67}, payload...), {0x68, 1}}, rtp.AV1: {payload}, rtp.VP9: {payload},
 			rtp.H265: {{0x40, 1}, append([]byte{0x42, 1}, payload...), {0x44, 1}},
 		} {
-			ParseVideoParams(kind, sets) //nolint:errcheck // only panics matter
+			media.ParseVideoParams(kind, sets) //nolint:errcheck // only panics matter
 		}
 	})
 }

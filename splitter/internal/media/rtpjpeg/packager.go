@@ -16,6 +16,7 @@ var ErrTracks = errors.New("no Motion JPEG track")
 //
 // WriteFrame and Close must not be called concurrently. Start and Next are safe for concurrent use.
 type Packager struct {
+	media.PlainSink
 	track  media.Track
 	newest atomic.Pointer[Frame] // has no JPEG before the first frame
 }

@@ -72,10 +72,10 @@ func formatOf(data []byte) (*format, error) {
 	case strings.Contains(head, "[Script Info]"), strings.Contains(head, "[Events]"):
 		return assFormat, nil
 	}
-	return nil, errNoCues
+	return nil, cmp.Or(textfile.CheckEncoding(data), errNoCues)
 }
 
-// Parse parses SRT, WebVTT, ASS or SSA in any Unicode encoding. It leaves out damaged cues. WebVTT may have no cues.
+// Parse parses SRT, WebVTT, ASS or SSA in UTF-8 or UTF-16. It leaves out damaged cues. WebVTT may have no cues.
 func Parse(data []byte) (f File, err error) {
 	syntax, err := formatOf(data)
 	if err != nil {

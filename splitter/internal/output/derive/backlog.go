@@ -29,6 +29,7 @@ type originalFrame struct {
 // A backlog has the recent frames of an original track, and the promises of the derived frames that cover them. It is
 // a frames.Sink.
 type backlog struct {
+	media.PlainSink
 	original     media.Track
 	frameSamples int64 // of a derived frame
 

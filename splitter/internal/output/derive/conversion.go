@@ -39,6 +39,7 @@ var errSlow = errors.New("audio conversion is slower than real time and skips au
 
 // A conversion produces one derived track of a flow, once for all outputs.
 type conversion struct {
+	media.PlainSink
 	feed    *live.Feed
 	flow    *flow.Flow
 	track   media.Track

@@ -32,14 +32,14 @@ const trackCheckInterval = time.Second
 // finds tracks that become unusable while viewers play them.
 type Monitor struct {
 	feed         *live.Feed
-	packagers    sync.Map // the keys are TrackErrorReporter
 	lastCheck    moment.Time
 	trackProblem atomic.Value              // string
 	blocked      atomic.Pointer[sdp.Media] // the track that viewers last waited for in vain
 
-	mu      sync.Mutex
-	logged  []string // causes, at most maxLoggedCauses
-	omitted []omittedTrack
+	mu        sync.Mutex
+	packagers []TrackErrorReporter // replaced, never modified
+	logged    []string             // causes, at most maxLoggedCauses
+	omitted   []omittedTrack
 }
 
 // An omittedTrack is a track, and the outputs that leave it out.
@@ -74,8 +74,14 @@ func (m *Monitor) Reset() {
 
 // Watch reports the errors of a running packager, until stop is called.
 func (m *Monitor) Watch(p TrackErrorReporter) (stop func()) {
-	m.packagers.Store(p, nil)
-	return func() { m.packagers.Delete(p) }
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.packagers = append(slices.Clip(m.packagers), p)
+	return func() {
+		m.mu.Lock()
+		defer m.mu.Unlock()
+		m.packagers = slices.DeleteFunc(slices.Clone(m.packagers), func(o TrackErrorReporter) bool { return o == p })
+	}
 }
 
 // TrackProblem says which track the running packagers cannot use and why, or returns "". It is cheap.
@@ -91,8 +97,11 @@ func (m *Monitor) Check(now time.Time) {
 	}
 	m.lastCheck.Store(now)
 	problem := ""
-	for p := range m.packagers.Range {
-		for _, err := range p.(TrackErrorReporter).TrackErrors() {
+	m.mu.Lock()
+	packagers := m.packagers
+	m.mu.Unlock()
+	for _, p := range packagers {
+		for _, err := range p.TrackErrors() {
 			e, ok := errors.AsType[*codec.TrackError](err)
 			if !ok || !isBadMedia(e) {
 				continue

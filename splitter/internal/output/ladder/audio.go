@@ -145,6 +145,7 @@ func (a *audioPackager) detachSupplier() {
 
 // An audioSink passes the frames of one supplier to the packager.
 type audioSink struct {
+	media.PlainSink
 	*audioPackager
 	clock  *renditionClock
 	feed   *live.Feed
@@ -163,7 +164,7 @@ type audioSink struct {
 
 func (s *audioSink) Tracks() []media.Track { return s.tracks }
 
-// AddTracks implements frames.TrackAdder.
+// AddTracks implements frames.Sink.
 func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 	sections, ids := optionalSections(s.flow)
 	s.mu.Lock()
@@ -198,7 +199,7 @@ func (s *audioSink) AddTracks(all []media.Track) (added []media.Track) {
 	return added
 }
 
-// TakesPromises is mp4.Packager.TakesPromises.
+// TakesPromises implements frames.Sink.
 func (*audioSink) TakesPromises() bool { return true }
 
 func (s *audioSink) WriteFrame(f *media.Frame) {
@@ -219,12 +220,26 @@ func (s *audioSink) WriteFrame(f *media.Frame) {
 		if moved.PTS+moved.Duration/2 < s.starts[moved.Track] {
 			return
 		}
+		s.padPause(moved.Track, moved.PTS)
 		s.ends[moved.Track] = moved.PTS + moved.Duration
 	}
 	s.packager.WriteFrame(&moved)
 }
 
-// Finish implements frames.Finisher.
+// maxPaddedPause is the longest pause of the audio that becomes silence, and not a gap. Video takes about as long a one
+// for a slow frame, as before the switch from a frozen encoder, and DASH players stop at a Period without audio.
+const maxPaddedPause = 1500 * time.Millisecond
+
+// padPause fills the start of a pause before a frame with silence. The packager fills the last second itself. s.mu must
+// be held.
+func (s *audioSink) padPause(track int, pts time.Duration) {
+	end, hasStarted := s.ends[track]
+	if pause := pts - end; hasStarted && pause > audioTimeout && pause <= maxPaddedPause {
+		s.packager.PadAudio(pts - audioTimeout)
+	}
+}
+
+// Finish implements frames.Sink.
 func (s *audioSink) Finish() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

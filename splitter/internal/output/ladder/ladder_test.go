@@ -20,6 +20,7 @@ import (
 	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/output/ladder"
@@ -43,6 +44,7 @@ type encoder struct {
 	padding    int           // bytes in each frame
 	kbps       int           // as declared
 	base       uint32
+	isHalfRate bool // it leaves out the odd frames
 	hasAudio   bool
 	hasSpeech  bool                // no two audio frames are equal
 	hasCues    bool                // one with each keyframe; it needs hasAudio
@@ -56,7 +58,7 @@ type encoder struct {
 
 func (e *encoder) send(tick int) {
 	n := tick - e.latency
-	if e.isDown || n < 0 {
+	if e.isDown || n < 0 || (e.isHalfRate && n%2 == 1) {
 		return
 	}
 	arrival := time.Now().Add(e.delay)
@@ -76,7 +78,7 @@ func (e *encoder) send(tick int) {
 		if e.hasSpeech {
 			copy(samples, fmt.Sprint(n))
 		}
-		e.out[1].WriteAudio(frames.Mulaw, samples, e.base+uint32(n*320), to(1))
+		e.out[1].WriteAudio(media.Mulaw, samples, e.base+uint32(n*320), to(1))
 	}
 	if e.hasCues && n%e.gop == e.phase {
 		e.out[2].WriteSparse(fmt.Appendf(nil, "\ncue %d.", n), time.Second, e.base+uint32(ts), to(2))
@@ -329,6 +331,41 @@ func TestDeclaredBitRates(t *testing.T) {
 	})
 }
 
+// A rendition whose measured bit rate overtakes that of another one stays below it in the MPD.
+func TestBandwidthsKeepTheirOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		low := &encoder{gop: 50}
+		s := newStudio(t, false, &encoder{gop: 50, padding: 20}, low)
+		s.play(5 * time.Second)
+		low.padding = 60
+		s.play(5 * time.Second)
+		if first, second := s.bandwidths(); first <= second || second < 60*8*25 {
+			t.Errorf("the bandwidths are %d and %d", first, second)
+		}
+	})
+}
+
+// The better rendition may begin with a still scene. The other one keeps its own bandwidth when that ends.
+func TestStillSceneDoesNotFixTheOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		best := &encoder{gop: 50}
+		s := newStudio(t, false, best, &encoder{gop: 50, padding: 40, isHalfRate: true})
+		s.play(5 * time.Second)
+		best.padding = 85
+		s.play(5 * time.Second)
+		if first, second := s.bandwidths(); first < 2*second {
+			t.Errorf("the bandwidths are %d and %d", first, second)
+		}
+	})
+}
+
+// bandwidths returns those of the first two tracks in the MPD.
+func (s *studio) bandwidths() (first, second int) {
+	all := regexp.MustCompile(`bandwidth="(\d+)"`).FindAllStringSubmatch(s.manifest(), -1)
+	fmt.Sscan(all[0][1]+" "+all[1][1], &first, &second) // both are numbers
+	return first, second
+}
+
 // Variants of a playlist are matched by their timestamps, however far apart they arrive.
 func TestVariantsWithOneClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -517,6 +554,48 @@ func TestBackupWithAnotherLatency(t *testing.T) {
 	}
 }
 
+// The feeds of one encoder fail over to the same backup, and bridge the switch differently. Whichever is then ahead,
+// they get back in step without the loss of a GOP.
+func TestSiblingsBridgeSwitchDifferently(t *testing.T) {
+	for _, hasOneClock := range []bool{false, true} {
+		for ahead := range 3 {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStudio(t, hasOneClock, &encoder{gop: 50, hasAudio: true, hasSpeech: true},
+					&encoder{gop: 50, hasAudio: true, hasSpeech: true}, &encoder{gop: 50, hasAudio: true, hasSpeech: true})
+				s.play(9 * time.Second)
+				s.encoders[ahead].delay = 2 * frameInterval
+				for _, e := range s.encoders {
+					e.reconnect()
+				}
+				s.play(10 * time.Second)
+				s.requireCount(s.playlist("video-1")+s.playlist("video-2")+s.playlist("video-3"), "GAP", 0)
+				s.requireCount(s.manifest(), "<Period", 1)
+				s.requireAligned(2, "video-1", "video-2")
+				s.requireAligned(2, "video-1", "video-3")
+			})
+		}
+	}
+}
+
+// A short GOP before a switch makes a segment that is as long as it may be. A correction that does not fit into it is
+// still no failure of its rendition.
+func TestCorrectionAfterLongestSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ahead, behind := &encoder{gop: 50}, &encoder{gop: 50}
+		s := newStudio(t, true, behind, ahead)
+		s.play(7*time.Second + frameInterval)
+		ahead.phase, behind.phase = 11, 11
+		s.play(10 * frameInterval)
+		ahead.delay = 3 * frameInterval
+		ahead.reconnect()
+		behind.reconnect()
+		s.play(8 * time.Second)
+		s.requireCount(s.playlist("video-1")+s.playlist("video-2"), "GAP", 0)
+		s.requireCount(s.manifest(), "<Period", 1)
+		s.requireAligned(2, "video-1", "video-2")
+	})
+}
+
 // Both outputs fail over, but only one has a gap. It returns at a keyframe at which the other was still realigning.
 func TestRenditionReturnsWhileOtherRealigns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -676,6 +755,23 @@ func TestReplacedMembers(t *testing.T) {
 	})
 }
 
+// A pause that the video takes for a slow frame, as before the switch from a frozen encoder, is no gap in the audio.
+func TestShortPauseStartsNoPeriod(t *testing.T) {
+	for extra := range time.Duration(5) {
+		synctest.Test(t, func(t *testing.T) {
+			encoders := []*encoder{{gop: 1, hasAudio: true}, {gop: 1}}
+			s := newStudio(t, false, encoders...)
+			s.play(6*time.Second + extra*10*frameInterval)
+			encoders[0].isDown, encoders[1].isDown = true, true
+			s.play(1120 * time.Millisecond)
+			encoders[0].isDown, encoders[1].isDown = false, false
+			s.play(6 * time.Second)
+			s.requireCount(s.playlist(hls.AudioMember), "GAP", 0)
+			s.requireCount(s.manifest(), "<Period", 1)
+		})
+	}
+}
+
 // A rendition that ends before the others does not fill the difference with media that it has had.
 func TestHandoverRepeatsNothingBeforeItsDiscontinuity(t *testing.T) {
 	for extra := range time.Duration(5) {
@@ -683,12 +779,21 @@ func TestHandoverRepeatsNothingBeforeItsDiscontinuity(t *testing.T) {
 			s := newStudio(t, false, &encoder{gop: 10, hasAudio: true}, &encoder{gop: 10, latency: 9, base: 999})
 			s.play(6*time.Second + extra*2*frameInterval)
 			s.stop()
-			s.hls.Seal()
+			var wire bytes.Buffer
+			_, err := s.hls.Seal().WriteTo(&wire)
+			proxytest.Must(t, err)
+			otherFrames := frameName.ReplaceAll(wire.Bytes(), []byte("frame $1,")) // there is no seam
+			sealed, err := hls.Read(bytes.NewReader(otherFrames), hls.Options{})
+			proxytest.Must(t, err)
 			want := map[string]int{}
 			for _, m := range s.hls.Members() {
-				want[m.Name()] = strings.Count(s.playlist(m.Name()), "#EXTINF")
+				low := s.get("weir_low_" + m.Name() + ".m3u8")
+				want[m.Name()] = strings.Count(low, "#EXTINF")
+				if strings.LastIndex(low, "#EXT-X-PART:") > strings.LastIndex(low, "#EXTINF") { // the successor completes it
+					want[m.Name()]++
+				}
 			}
-			s.start(s.hls.Resume(hls.Options{Window: time.Minute}))
+			s.start(sealed.Ladder().Resume(hls.Options{Window: time.Minute}))
 			s.play(3 * time.Second)
 			for member, n := range want {
 				before, _, _ := strings.Cut(s.playlist(member), "#EXT-X-DISCONTINUITY\n")
@@ -698,7 +803,7 @@ func TestHandoverRepeatsNothingBeforeItsDiscontinuity(t *testing.T) {
 	}
 }
 
-// Another process continues all playlists after one discontinuity.
+// Another process continues all playlists without a discontinuity.
 func TestHandover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50, latency: 5, base: 999})
@@ -711,13 +816,13 @@ func TestHandover(t *testing.T) {
 		sealed, err := hls.Read(&wire, hls.Options{})
 		proxytest.Must(t, err)
 		s.start(sealed.Ladder().Resume(hls.Options{}))
-		s.play(6 * time.Second)
+		s.play(8 * time.Second)
 		if after := s.segments("video-2"); !slices.Contains(after, before[len(before)-1]) {
 			t.Errorf("the segments were %v, and are %v", before, after)
 		}
 		s.requireAligned(2, "video-1", "video-2")
 		for _, member := range []string{"video-1", "video-2", hls.AudioMember} {
-			s.requireCount(s.playlist(member), "#EXT-X-DISCONTINUITY\n", 1)
+			s.requireCount(s.playlist(member), "#EXT-X-DISCONTINUITY\n", 0)
 			s.requireCount(s.playlist(member), "GAP", 0)
 		}
 	})

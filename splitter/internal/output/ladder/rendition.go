@@ -192,6 +192,7 @@ func (c *fragmentChain) take() (all []*mp4.Fragment) {
 
 // A videoSink moves video to the ladder's timeline.
 type videoSink struct {
+	media.PlainSink
 	packager   *mp4.Packager
 	clock      *renditionClock
 	cutoff     remux.Cutoff
@@ -208,7 +209,7 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 	s.clock.checkGap(f)
 	if s.cutoff.Drops(f.PTS, f.Duration) {
 		if canStart(f) && !s.clock.isLost.Load() {
-			s.clock.synchronize(f.PTS) // or else the next rendition would start a timeline of its own
+			s.clock.synchronize(f) // or else the next rendition would start a timeline of its own
 		}
 		return
 	}
@@ -217,7 +218,7 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 		return
 	}
 	if f.IsKey {
-		s.clock.synchronize(f.PTS)
+		s.clock.synchronize(f)
 	}
 	moved := s.clock.move(f)
 	moved.IsAfterGap = false // the muxer sees the gap, and knows whether the other renditions have it too
@@ -226,6 +227,7 @@ func (s *videoSink) WriteFrame(f *media.Frame) {
 
 // A probe measures the keyframes of a rendition, without keeping its frames.
 type probe struct {
+	media.PlainSink
 	track media.Track
 	flow  *flow.Flow
 	lost  *renditionClock // the rendition's previous one; may be nil
@@ -272,13 +274,17 @@ func (p *probe) isEmpty() bool {
 func (p *probe) isComplete() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.gop > 0 || p.end-p.first > maxProbe
+	isContinued := p.seam.IsFound && p.frames > 0 // the seam has the GOP
+	return p.gop > 0 || isContinued || p.end-p.first > maxProbe
 }
 
 func (p *probe) cadence() hls.Cadence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := hls.Cadence{Frame: max((p.end-p.first)/time.Duration(p.frames), time.Millisecond), GOP: p.gop}
+	if c.GOP == 0 && p.seam.IsFound {
+		c.GOP = min(p.seam.GOP, maxProbe)
+	}
 	if c.GOP == 0 {
 		c.GOP = maxProbe
 	}

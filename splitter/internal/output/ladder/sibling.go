@@ -57,6 +57,7 @@ func (p *Packager) haveConnectedTogether(a, b *rendition) bool {
 
 // An audioFingerprint identifies the audio in a flow's history.
 type audioFingerprint struct {
+	media.PlainSink
 	track media.Track
 	times map[uint32][]time.Duration // PTS, by the checksum of the frame
 }

@@ -58,7 +58,7 @@ type renditionClock struct {
 	isLost      atomic.Bool   // the offset has to be found again
 
 	// These are guarded by timeline.mu.
-	last   time.Duration // the time of its latest keyframe; 0 before the first
+	last   keyframe      // its latest; at is 0 before the first
 	shift  time.Duration // of that keyframe: PTS minus source timestamp
 	doubts int           // see realign
 }
@@ -242,45 +242,73 @@ func (t *timeline) stepToKeyframe(at time.Duration) time.Duration {
 }
 
 // synchronize corrects the offset at a keyframe, or makes that keyframe known to the other renditions.
-func (c *renditionClock) synchronize(pts time.Duration) {
-	t := c.timeline
-	k := keyframe{pts + time.Duration(c.offset.Load()), c.flow.SourceTimeOf(pts)}
+func (c *renditionClock) synchronize(f *media.Frame) {
+	t, sourceTime := c.timeline, c.flow.SourceTimeOf(f.PTS)
 	t.mu.Lock()
 	defer t.mu.Unlock()
+	c.catchUp()
+	k := keyframe{f.PTS + time.Duration(c.offset.Load()), sourceTime}
 	if t.leader == nil || k.at > t.latest+maxDrift {
 		t.leader, t.latest = c, k.at
 	}
 	if !c.isAligned {
 		return
 	}
-	if !c.realign(k, pts) {
-		c.match(k, pts)
+	if !c.realign(k, f.PTS) {
+		c.match(k, f)
 	}
 	if c.hasSibling {
-		c.followSibling(k.sourceTime, pts)
+		c.followSibling(sourceTime, f)
 	}
-	c.last = pts + time.Duration(c.offset.Load())
+	c.last = keyframe{f.PTS + time.Duration(c.offset.Load()), sourceTime}
 }
 
-// followSibling gives a keyframe the time that it has in a sibling, if that has had it. Their feeds may have bridged a
-// failover differently. A whole GOP apart, equal timestamps only mean that each connection counts from 0.
-func (c *renditionClock) followSibling(sourceTime, pts time.Duration) {
-	t, k := c.timeline, keyframe{pts + time.Duration(c.offset.Load()), sourceTime}
-	for _, known := range t.ofSiblings {
+// follow gives the keyframe f the time that another rendition has for it. A step back would overlap the frames before,
+// and cost the whole GOP. The later time wins instead, and the others catch up at their next keyframe.
+func (c *renditionClock) follow(known *keyframe, f *media.Frame) {
+	at := f.PTS + time.Duration(c.offset.Load())
+	isRunning := c.last.at != 0 && !f.IsAfterGap
+	if isRunning && c.timeline.canCatchUp(at-known.at) {
+		known.at = at
+	}
+	c.offset.Store(int64(known.at - f.PTS))
+}
+
+func (t *timeline) canCatchUp(step time.Duration) bool { return step > maxDrift && step < t.gop/2 }
+
+// catchUp moves the rendition forward if another one has had a later time for its last keyframe.
+func (c *renditionClock) catchUp() {
+	t, all := c.timeline, c.timeline.ofSiblings
+	if c.hasOneClock {
+		all = t.keyframes
+	}
+	for _, known := range all {
+		if step := known.at - c.last.at; known.hasSourceOf(c.last) && t.canCatchUp(step) {
+			c.offset.Add(int64(step))
+			return
+		}
+	}
+}
+
+// followSibling follows a sibling that has had the keyframe f. Their feeds may have bridged a failover differently. A
+// whole GOP apart, equal timestamps only mean that each connection counts from 0.
+func (c *renditionClock) followSibling(sourceTime time.Duration, f *media.Frame) {
+	t, k := c.timeline, keyframe{f.PTS + time.Duration(c.offset.Load()), sourceTime}
+	for i, known := range t.ofSiblings {
 		if known.hasSourceOf(k) && (known.at-k.at).Abs() < t.gop/2 {
-			c.offset.Store(int64(known.at - pts))
+			c.follow(&t.ofSiblings[i], f)
 			return
 		}
 	}
 	t.ofSiblings = append(t.ofSiblings[max(0, len(t.ofSiblings)-maxKeyframes):], k)
 }
 
-// match gives k the time of the same keyframe in another rendition, or else adds it to the timeline.
-func (c *renditionClock) match(k keyframe, pts time.Duration) {
+// match follows another rendition that has had the keyframe f, or else adds it to the timeline.
+func (c *renditionClock) match(k keyframe, f *media.Frame) {
 	t := c.timeline
-	for _, known := range slices.Backward(t.keyframes) {
+	for i, known := range slices.Backward(t.keyframes) {
 		if c.isSame(known, k) {
-			c.offset.Store(int64(known.at - pts))
+			c.follow(&t.keyframes[i], f)
 			return
 		}
 	}
@@ -292,7 +320,7 @@ func (c *renditionClock) match(k keyframe, pts time.Duration) {
 // realign reports whether k is out of step since the feed has switched to another source without a gap, as to a backup
 // encoder with another latency. It then corrects the offset by as much as players do not notice.
 func (c *renditionClock) realign(k keyframe, pts time.Duration) bool {
-	hasJumped := c.last != 0 && sourceDistance(c.shift, pts-k.sourceTime).Abs() > maxDrift
+	hasJumped := c.last.at != 0 && sourceDistance(c.shift, pts-k.sourceTime).Abs() > maxDrift
 	c.shift = pts - k.sourceTime
 	if hasJumped && !c.hasOneClock {
 		c.doubts = 2 // the first keyframe may have a compressed timestamp; see flow.StartInstant
@@ -323,7 +351,7 @@ func (c *renditionClock) isSame(known, k keyframe) bool {
 	}
 	// A flow removes a jump from each of its video tracks on its own, which can leave them a few milliseconds apart.
 	isSameFrame := distance < c.frame/2
-	isAhead := known.at > c.last && distance < maxSourceDistance
+	isAhead := known.at > c.last.at && distance < maxSourceDistance
 	return isSameFrame || known.hasSourceOf(k) && isAhead
 }
 

@@ -275,6 +275,9 @@ func (t *OriginTarget) urlAt(link *proxy.Link) *url.URL {
 	return &u
 }
 
+// Secret implements Target.
+func (*OriginTarget) Secret() (string, bool) { return "", false }
+
 // Send implements Target for one connection. The next call continues at another origin if necessary.
 func (t *OriginTarget) Send(ctx context.Context, f *live.Feed, p *Push) error {
 	if err := t.Open(ctx); err != nil {

@@ -168,7 +168,7 @@ func (s *fakeSession) Send(ctx context.Context, _ *live.Feed, _ *Push, mustMove 
 // encode forwards a stream until the test ends, or the result is closed because an origin has refused or ended it.
 func (p *originPool) encode(path string) <-chan struct{} {
 	target := &OriginTarget{
-		Upstream: p, Origins: proxy.OriginsOf(p), Connect: p.connect, Placements: p.placements, Connections: &p.connections,
+		Upstream: p, Origins: p, Connect: p.connect, Placements: p.placements, Connections: &p.connections,
 		StreamKey: live.StreamKey{Path: path}, PauseTimeout: time.Hour,
 	}
 	ended, push := make(chan struct{}), New(Config{Log: zap.NewNop()}, path, target)

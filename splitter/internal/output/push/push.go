@@ -29,12 +29,9 @@ type Target interface {
 	String() string
 	// Send sends a feed until ctx is done, which it is when the feed ends or another edge takes over.
 	Send(ctx context.Context, f *live.Feed, p *Push) error
-}
-
-// A SecretTarget is a Target whose String leaves out a part of its URL, such as a stream key.
-type SecretTarget interface {
-	// Secret returns that part. Other edges see only a hash of it.
-	Secret() string
+	// Secret returns the part of the URL that String leaves out, such as a stream key. Other edges see only a hash of
+	// it. ok is false if the protocol has no such part.
+	Secret() (secret string, ok bool)
 }
 
 // A ParseFunc returns the target at a URL. options is the text after the #. Errors must not quote secrets.
@@ -93,10 +90,8 @@ func (p *Push) run(ctx context.Context) {
 		p.cfg.Elector.AwaitPeers(ctx) // all edges then pull from the path's owner, with the same sequence numbers
 		p.cfg.Feeds.KeepAlive(ctx, p.Path)
 	})
-	name := p.Path + " " + p.Target.String()
-	if t, ok := p.Target.(SecretTarget); ok {
-		name += t.Secret()
-	}
+	secret, _ := p.Target.Secret()
+	name := p.Path + " " + p.Target.String() + secret
 	claim := &election.LocalCandidateState{Key: election.ClaimKey(name), Path: p.Path}
 	p.cfg.Elector.Enter(claim)
 	defer p.cfg.Elector.Leave(claim)

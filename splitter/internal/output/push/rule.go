@@ -157,7 +157,10 @@ func (r Rule) checkAgainst(others []Rule) error {
 
 // udpAddress returns the address of a target that has no stream key to tell streams apart, or "".
 func (r Rule) udpAddress() string {
-	if _, hasKey := r.Target.(SecretTarget); hasKey || r.Target == nil {
+	if r.Target == nil {
+		return ""
+	}
+	if _, hasKey := r.Target.Secret(); hasKey {
 		return ""
 	}
 	_, address, _ := strings.Cut(r.Target.String(), "://")

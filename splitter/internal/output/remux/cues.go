@@ -21,6 +21,7 @@ const maxCueLog = 64 << 10
 
 // A CueLog holds the recent cues of all subtitle tracks, each as JSON in a "free" box, which MP4 parsers skip.
 type CueLog struct {
+	media.PlainSink
 	tracks []media.Track
 	keys   []string // of tracks
 
@@ -48,7 +49,7 @@ func newCueLog(tracks []media.Track) (*CueLog, error) {
 // Tracks implements frames.Sink.
 func (l *CueLog) Tracks() []media.Track { return l.tracks }
 
-// AddTracks implements frames.TrackAdder.
+// AddTracks implements frames.Sink.
 func (l *CueLog) AddTracks(all []media.Track) (added []media.Track) {
 	for i, key := range media.Keys(all) {
 		if all[i].Codec == media.WebVTT && !slices.Contains(l.keys, key) {

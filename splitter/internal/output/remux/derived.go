@@ -39,9 +39,6 @@ func NewProgramPackager(f *live.Feed, tracks []media.Track) (*mp4.Packager, erro
 // isRaw reports whether a packager takes a track only for a later conversion.
 func isRaw(t media.Track) bool { return media.RawAudioOf(&t) != nil }
 
-// A promiseSink is a frames.Sink that may take the frames of a derived track before their data.
-type promiseSink interface{ TakesPromises() bool }
-
 // A derivedInput supplies a packager with one derived track. The frames of the original set its pace, so that it is
 // interleaved with the video as that is, also in the history.
 type derivedInput struct {
@@ -58,7 +55,7 @@ func (g *guardedSink) take(tracks []media.Track) []media.Track {
 		isOriginal := func(o media.Track) bool { return o.ID == t.OriginalID() }
 		if t.IsDerived {
 			mode := derive.Converted
-			if p, ok := g.Sink.(promiseSink); ok && p.TakesPromises() {
+			if g.Sink.TakesPromises() {
 				mode = derive.Promised
 			}
 			g.derived = append(g.derived, &derivedInput{

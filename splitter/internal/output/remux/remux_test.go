@@ -100,7 +100,10 @@ func TestFLVGathersOnlyForManyViewers(t *testing.T) {
 	})
 }
 
-type buggyPackager struct{ armed, closed bool }
+type buggyPackager struct {
+	media.PlainSink
+	armed, closed bool
+}
 
 func (p *buggyPackager) Close() { p.closed = true }
 

@@ -258,26 +258,13 @@ func (g *guardedSink) WriteFrame(f *media.Frame) {
 	}
 }
 
-func (g *guardedSink) Finish() {
-	if f, ok := g.Sink.(frames.Finisher); ok {
-		f.Finish()
-	}
-}
-
 func (g *guardedSink) AddTracks(all []media.Track) []media.Track {
-	if adder, ok := g.Sink.(frames.TrackAdder); ok {
-		return g.take(adder.AddTracks(WithAAC(g.member.Stage.Feed, all)))
-	}
-	return nil
+	return g.take(g.Sink.AddTracks(WithAAC(g.member.Stage.Feed, all)))
 }
 
-func (g *guardedSink) IsEager() bool { return frames.IsEager(g.Sink) }
-
-func (g *guardedSink) Flush() {
+func (g *guardedSink) FlushFrames() {
 	for _, in := range g.derived {
 		in.Update() // or it would hold on to the ring while the original is silent
 	}
-	if f, ok := g.Sink.(frames.Flusher); ok {
-		f.Flush()
-	}
+	g.Sink.FlushFrames()
 }

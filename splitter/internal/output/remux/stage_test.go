@@ -17,6 +17,7 @@ import (
 
 // A frameLog is an output and a sink that describes each frame that it gets.
 type frameLog struct {
+	media.PlainSink
 	tracks []media.Track
 	frames map[int][]string // by track
 	detach func()
@@ -55,9 +56,9 @@ func TestStageIsShared(t *testing.T) {
 			}
 			header := map[bool]string{true: "\x65\x88", false: "\x41\x9a"}[n%25 == 0]
 			packetizers[0].WriteNAL(rtp.H264, fmt.Append([]byte(header), n), uint32(n*3600), true, to(0))
-			packetizers[1].WriteAudio(frames.Mulaw, fmt.Appendf(nil, "%320d", n), uint32(n*320), to(1))
+			packetizers[1].WriteAudio(media.Mulaw, fmt.Appendf(nil, "%320d", n), uint32(n*320), to(1))
 			if n == 90 {
-				packetizers[2].WriteAudio(frames.Mulaw, []byte("a cue"), 555, to(2))
+				packetizers[2].WriteAudio(media.Mulaw, []byte("a cue"), 555, to(2))
 			}
 			stage.Flush(nil)
 		}

@@ -22,11 +22,15 @@ const pauseDelay = time.Second
 
 // SourceLost implements live.PausableOutput.
 func (o *feedOutput) SourceLost() {
-	time.AfterFunc(pauseDelay, func() {
+	delay := pauseDelay
+	if o.feed.IsLeaving() && o.feed.IsTimeshifted() { // a successor may start cold, and not record the open segments
+		delay = 0
+	}
+	time.AfterFunc(delay, func() {
 		defer proxy.Recover(o.feed.Log, proxy.ScopePackager, o.Abort)
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		if o.feed.State() == live.Away && time.Since(o.feed.Since()) >= pauseDelay {
+		if o.feed.State() == live.Away && time.Since(o.feed.Since()) >= delay {
 			o.pause()
 		}
 	})
@@ -65,12 +69,8 @@ func endOfSegments(m *hls.Muxer) time.Time {
 
 // pause completes the open segments of a local backend, and returns that, or else nil. o.mu must be held.
 func (o *feedOutput) pause() localProvider {
-	m := o.current.Load()
-	if m == nil {
-		return nil
-	}
-	local, ok := (*m).(localProvider)
-	if !ok || local.isSealed() || o.awaitsMedia {
+	local := o.localBackend()
+	if local == nil || local.isSealed() {
 		return nil
 	}
 	local.pause()

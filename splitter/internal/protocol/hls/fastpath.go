@@ -14,7 +14,6 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
-	"weir/proxy/optional"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/web"
 )
@@ -188,7 +187,7 @@ type responseRecorder struct {
 	refusal *proxy.Refusal
 }
 
-var _ optional.RefusalRecorder[*proxy.Refusal] = (*responseRecorder)(nil)
+var _ proxy.RefusalRecorder = (*responseRecorder)(nil)
 
 func (s *responseRecorder) RecordRefusal(r *proxy.Refusal) { s.refusal = r }
 func (s *responseRecorder) Header() http.Header            { return s.header }

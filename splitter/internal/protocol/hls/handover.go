@@ -16,6 +16,8 @@ import (
 	"weir/proxy"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
+	"weir/splitter/internal/media"
+	"weir/splitter/internal/output/remux"
 )
 
 // A stream is packaged by the edge with the best claim to it. When that changes, the old packager seals its muxer, and
@@ -30,7 +32,7 @@ const (
 	// retryHeader replaces successorHeader when the response to the previous request was lost.
 	retryHeader = "Weir-Successor-Retry"
 	maxRetries  = 2
-	// offerHeader, in a request for a playlist, names an edge that has a window. Older edges ignore it.
+	// offerHeader, in a request for a playlist, names an edge that has a window.
 	offerHeader = "Weir-Offer"
 	// oldProcess stands for the name of an edge if the window is at this node's previous process.
 	oldProcess = "old process"
@@ -72,6 +74,9 @@ type handoverState struct {
 	unlisted position
 	// seen is the highest PlaylistContinuity.Number that players have had here or at a peer.
 	seen int64
+	// follows is the highest PlaylistContinuity.Number of another packager whose players can follow the local backend's
+	// playlist, and followsBreaks likewise for Breaks. Both are 0 if the backend continues a sealed window.
+	follows, followsBreaks int64
 }
 
 func (s *handoverState) advanceCutoff(to time.Time) {
@@ -102,26 +107,6 @@ func (o *feedOutput) packagerEdge(now time.Time) (edge string, isClaimed bool) {
 		return "", false
 	}
 	return edge, false
-}
-
-// followPackager replaces the backend if another edge should package the feed, and fetches the windows of edges that
-// should no longer. o.mu must be held.
-func (o *feedOutput) followPackager(m segmentProvider, now time.Time) {
-	if o.successor == "" && now.Before(o.successorUntil) { // the sealed muxer serves the last requests
-		return
-	}
-	edge, _ := o.packagerEdge(now)
-	local, isLocal := m.(localProvider)
-	switch state := o.feed.State(); {
-	case o.feed.HasLostPeer(), state == live.Ended:
-	case state == live.Away && !isLocal: // this edge has nothing to package, and the other may have ended the stream
-	case edge != m.edge() && o.canAskEdges(), isLocal && local.isSealed():
-		o.giveWay()
-		o.startBackend(now) //nolint:errcheck // the next request gets the error
-	case isLocal && o.gossipDelay(now) == 0: // a stand-in with a better claim would be left without its window
-		o.requestWindows()
-		o.passSeen(now)
-	}
 }
 
 func (o *feedOutput) canAskEdges() bool { return o.feed.Edges != nil }
@@ -155,15 +140,11 @@ func (o *feedOutput) giveWay() {
 
 // sealBackend retires the muxer of a local backend. o.mu must be held.
 func (o *feedOutput) sealBackend() {
-	m := o.current.Load()
-	if m == nil {
+	local := o.localBackend()
+	if local == nil {
 		return
 	}
-	local, ok := (*m).(localProvider)
-	if !ok {
-		return
-	}
-	if o.isStandIn && isStarting(*m) {
+	if o.role == roleStandIn && isStarting(local) {
 		// Sealing would make a window of a recording's first frames. Beside that of the failed packager, it would cost
 		// players a third playlist, and the recording an overlap.
 		o.cancelRecorder()
@@ -257,11 +238,10 @@ func (o *feedOutput) endTransfer(t transfer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	delete(o.transfers, t)
-	if o.isTransferring.Store(len(o.transfers) > 0); len(o.transfers) == 0 && o.member != nil &&
-		o.current.Load() == nil {
-		o.startBackend(time.Now()) //nolint:errcheck // the next request gets the error
+	o.isTransferring.Store(len(o.transfers) > 0)
+	if len(o.transfers) == 0 && o.role != roleIdle {
+		o.updateRole(time.Now()) // the next request gets the error
 	}
-	o.passSeen(time.Now())
 }
 
 // awaitTransfers waits until no transfer is in progress. It reports false if ctx is done first.
@@ -308,15 +288,15 @@ func (o *feedOutput) askAgain(seen int64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.seen = max(o.seen, seen)
-	if m := o.current.Load(); m != nil {
+	if o.backend() != nil {
 		o.asked = nil
-		o.followPackager(*m, time.Now())
+		o.followPackager(time.Now())
 	}
 }
 
 // requestWindow starts to fetch the windows of an edge. o.mu must be held.
 func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
-	needsRenditions := edge != oldProcess && o.feed.IsTimeshifted() && o.localLadder() == nil
+	needsRenditions := edge != oldProcess && o.localLadder() == nil
 	return o.startTransfer(transfer{edge: edge}, func(ctx context.Context) {
 		if needsRenditions {
 			o.openRenditions(ctx)
@@ -368,9 +348,7 @@ func (o *feedOutput) fetchWindows(ctx context.Context, edge, header string) (all
 // openWindows returns what handOver writes at an edge, or nil.
 func (o *feedOutput) openWindows(ctx context.Context, edge, header string) (io.ReadCloser, error) {
 	if old := o.feed.OldProcess; old != nil && edge == oldProcess {
-		if o.feed.IsTimeshifted() { // a player may come before the recorder
-			proxy.Sleep(ctx, recordDelay-time.Since(o.feed.Since()))
-		}
+		proxy.Sleep(ctx, o.seamDelay()-time.Since(o.feed.Since()))
 		return old.ReadOldProcess(ctx, o.feed.ID()), nil
 	}
 	res, err := o.askEdge(ctx, edge, windowName, header)
@@ -383,8 +361,18 @@ func (o *feedOutput) openWindows(ctx context.Context, edge, header string) (io.R
 	return res.Body, nil
 }
 
-// offerWindows asks the packaging edge to take the retired muxers over. An older edge only learns their sequence
-// numbers. o.mu must be held.
+// seamDelay returns how long a feed must be up for its history to have the seam of a window. That ends with the last
+// complete part, so it may lack the keyframe with which the feed has started.
+func (o *feedOutput) seamDelay() time.Duration {
+	const reorderDelay = 150 * time.Millisecond
+	hasVideo := media.Select(remux.ElementaryStage(o.feed).Tracks(), media.Video, media.Any) != nil
+	if hasVideo && !o.feed.IsTimeshifted() {
+		return min(o.cfg.Part+reorderDelay, recordDelay)
+	}
+	return recordDelay
+}
+
+// offerWindows asks the packaging edge to take the retired muxers over. o.mu must be held.
 func (o *feedOutput) offerWindows(edge string) {
 	o.startTransfer(transfer{edge, true}, func(ctx context.Context) {
 		res, err := o.askEdge(ctx, edge, "/"+hls.StandardPlaylist, offerHeader)
@@ -428,10 +416,8 @@ func (o *feedOutput) Transfer(w io.Writer) error { return o.handOver(w, "", fals
 func (o *feedOutput) AwaitsSuccessor() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if m := o.current.Load(); m != nil {
-		if local, ok := (*m).(localProvider); ok && !local.isSealed() && o.isInUse() {
-			return true
-		}
+	if local := o.localBackend(); local != nil && !local.isSealed() && o.isInUse() {
+		return true
 	}
 	return o.sending > 0 || o.hasWindowToOffer()
 }
@@ -477,6 +463,6 @@ func (o *feedOutput) yieldTo(successor string, isRetry bool) []*hls.Muxer {
 
 // isStarting reports whether a backend packages on this edge, and has no playlist yet.
 func isStarting(m segmentProvider) bool {
-	local, ok := m.(localProvider)
-	return ok && !slices.ContainsFunc(local.muxers(), (*hls.Muxer).HasPlaylist)
+	local := m.local()
+	return local != nil && !slices.ContainsFunc(local.muxers(), (*hls.Muxer).HasPlaylist)
 }

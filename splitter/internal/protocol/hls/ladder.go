@@ -2,6 +2,7 @@ package hls
 
 import (
 	"context"
+	"errors"
 	"net/url"
 	"strings"
 	"sync"
@@ -24,7 +25,7 @@ type ladderProvider struct {
 
 // newLadderProvider returns a backend that continues previous, if that is a ladder, or else starts with opt.Terms.
 // Until it is closed, the stages of the renditions flush the output, and the feed's own need not wake a worker for it.
-func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) segmentProvider {
+func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) localProvider {
 	c := ladder.Config{Feed: o.feed, Ladder: hls.NewLadder(opt), Output: o, Go: o.requests.Go}
 	if previous != nil {
 		c.Ladder, c.Start = previous.Ladder().Resume(opt)
@@ -35,12 +36,16 @@ func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) seg
 	return &ladderProvider{ladderFiles: newLadderFiles(c.Ladder, opt.Query), packager: ladder.New(c), output: o}
 }
 
-func (p *ladderProvider) edge() string                       { return "" }
+func (p *ladderProvider) edge() string { return "" }
+
+func (p *ladderProvider) local() localProvider               { return p }
 func (p *ladderProvider) continuity() hls.PlaylistContinuity { return p.hls.Continuity() }
 func (p *ladderProvider) muxers() []*hls.Muxer               { return p.hls.Members() }
 func (p *ladderProvider) pause()                             { p.packager.Pause() }
 func (p *ladderProvider) finalMPD() manifestFunc             { return p.dash.FinalManifest }
 func (p *ladderProvider) isSealed() bool                     { return p.sealed }
+
+func (p *ladderProvider) promote(window *hls.Muxer) { p.hls.Members()[0].Promote(window) }
 
 func (p *ladderProvider) work() {
 	if !p.sealed {
@@ -59,7 +64,11 @@ func (p *ladderProvider) respond(ctx context.Context, name string, query url.Val
 	case manifestName:
 		return p.dash.Manifest(ctx)
 	}
-	return p.get(ctx, name, query)
+	res, err := p.get(ctx, name, query)
+	if errors.Is(err, hls.ErrNotFound) {
+		return p.dash.Substitute(ctx, name[1:])
+	}
+	return res, err
 }
 
 func (p *ladderProvider) seal() *hls.Muxer {
@@ -97,9 +106,7 @@ func (f ladderFiles) get(ctx context.Context, name string, query url.Values) (*h
 
 // localLadder returns the backend if it is a ladderProvider, or else nil.
 func (o *feedOutput) localLadder() (p *ladderProvider) {
-	if m := o.current.Load(); m != nil {
-		p, _ = (*m).(*ladderProvider)
-	}
+	p, _ = o.backend().(*ladderProvider)
 	return p
 }
 

@@ -17,7 +17,6 @@ import (
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/media/flow"
-	"weir/splitter/internal/output/ladder"
 	"weir/splitter/internal/output/remux"
 )
 
@@ -33,14 +32,16 @@ type feedOutput struct {
 	cancel context.CancelFunc
 	ended  *endedStream // may be read once ctx is done
 
-	replacements   atomic.Uint64            // changes when a failed request is worth repeating
-	isTransferring atomic.Bool              // transfers is not empty
-	target         atomic.Int64             // the target duration at the last sweep
-	hasRetired     atomic.Bool              // retired is not empty
-	lastPart       moment.Time              // the last request for a part
-	leftover       atomic.Pointer[leftover] // of the last peer; may be nil
+	replacements   atomic.Uint64                       // changes when a failed request is worth repeating
+	isTransferring atomic.Bool                         // transfers is not empty
+	target         atomic.Int64                        // the target duration at the last sweep
+	hasRetired     atomic.Bool                         // retired is not empty
+	lastPart       moment.Time                         // the last request of a player that loads parts
+	copied         atomic.Pointer[windowFiles]         // of the spare, if it may serve them
+	lastPeer       atomic.Pointer[peerSegmentProvider] // see relayedFile
 
 	mu           sync.Mutex
+	role         role                            // written only by setRole
 	current      atomic.Pointer[segmentProvider] // nil while stopped; written with mu held
 	member       *remux.Member                   // nil while the output is not flushed
 	lastFlush    time.Time                       // about when the newest frame arrived
@@ -53,10 +54,11 @@ type feedOutput struct {
 	startAt      time.Duration  // see watch
 	requests     sync.WaitGroup // requests to peers
 	recorder     *recorder      // of the current backend, if the feed is time-shifted and packaged here
-	history      keptHistory
-	lateFlush    *time.Timer // see flushAfter
+	lateFlush    *time.Timer    // see flushAfter
+	spare        *spare         // nil unless the role is roleSpare, or has been just before roleWaiting
+	wantsSpare   bool           // see considerSpare
+	noSpareUntil time.Time      // after a spare has failed
 	handoverState
-	takeover
 
 	respond respondFunc
 	players playerSet
@@ -78,6 +80,8 @@ type segmentProvider interface {
 	respond(ctx context.Context, name string, query url.Values) (*hls.Response, error)
 	// edge returns the edge that the files come from, or "" for this one.
 	edge() string
+	// local returns the provider as one that packages on this edge, or nil.
+	local() localProvider
 	// work processes the feed's new frames.
 	work()
 	// continuity returns the target durations and sequence numbers that the next backend must continue from.
@@ -117,14 +121,15 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 // packagedFile is the respondFunc for the files of the backend. If the packager moves meanwhile, it starts over. If
 // the peer edge that packages the stream fails, it first waits for the feed to reconnect.
 func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
-	if isPart(name) {
+	if isPart(name) || query.Has("_HLS_part") {
 		o.lastPart.Store(time.Now())
-	} else if isPlaylist(name) {
+	}
+	if isPlaylist(name) {
 		o.awaitGossip(ctx)
 	}
-	for began := time.Now(); ; {
+	for {
 		replacements := o.replacements.Load()
-		if a := cmp.Or(o.retiredFile(name), o.leftoverFile(name, query, began)); a != nil {
+		if a := cmp.Or(o.retiredFile(name), o.copiedFile(name), o.relayedFile(name)); a != nil {
 			return a, nil
 		}
 		if !o.awaitTransfers(ctx) {
@@ -135,7 +140,7 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 		if m != nil {
 			a, err = (*m).respond(ctx, name, query)
 		}
-		// Sealing completes the open segment, whose number a stand-in may have used.
+		// The playlist of a sealed muxer may be behind that of its successor.
 		isDoubtful := err != nil || (isPlaylist(name) && o.hasRetired.Load())
 		switch {
 		case m == nil && err == nil, isDoubtful && o.isReplacedSince(replacements):
@@ -146,9 +151,6 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 			return a, err
 		}
 		o.dropBackend(m, errors.Is(err, errPeerUnsupported))
-		if a := o.leftoverFile(name, query, began); a != nil {
-			return a, nil
-		}
 		if !o.feed.WaitReconnected(ctx) {
 			return nil, hls.ErrTimeout
 		}
@@ -163,7 +165,7 @@ func (o *feedOutput) ensureBackend() (*segmentProvider, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.current.Load() == nil {
-		if err := o.startBackend(time.Now()); err != nil {
+		if err := o.updateRole(time.Now()); err != nil {
 			return nil, err
 		}
 	}
@@ -171,37 +173,6 @@ func (o *feedOutput) ensureBackend() (*segmentProvider, error) {
 		return nil, nil
 	}
 	return o.current.Load(), nil
-}
-
-// startBackend starts a backend, unless a transfer must end first. o.mu must be held.
-func (o *feedOutput) startBackend(now time.Time) (err error) {
-	if o.feed.State() == live.Ended { // nothing would stop a backend that starts now
-		return hls.ErrEnded
-	}
-	o.watch()
-	o.joinStage(now)
-	state, _ := o.continuities.Get(o.feed.StreamKey)
-	o.takeover = takeover{startedAt: now}
-	var m segmentProvider
-	switch edge, _ := o.packagerEdge(now); {
-	case edge != "" && o.canAskEdges():
-		o.isDoneWithOld = true // players now follow that edge's playlist
-		if m = o.newPeerBackend(edge, state); o.hasWindowToOffer() {
-			o.offerWindows(edge)
-		}
-	case o.feed.HasLostPeer():
-		return errPeerUnavailable
-	default:
-		if o.requestWindows(); len(o.transfers) > 0 {
-			return nil
-		}
-		if m, err = o.newLocalBackend(state, now); err != nil {
-			return err
-		}
-	}
-	o.work(m, now) // on the history
-	o.current.Store(&m)
-	return nil
 }
 
 // joinStage makes the output a member of the feed's stage, which changes once an MPEG-TS has been demuxed. o.mu must be
@@ -215,47 +186,6 @@ func (o *feedOutput) joinStage(now time.Time) {
 		o.member.Leave()
 	}
 	o.member, o.lastUsed = stage.Join(o), now
-}
-
-// newLocalBackend returns a backend that continues the retired muxer, if there is exactly one to continue. Otherwise
-// it starts a playlist whose sequence numbers are above all that players have seen. o.mu must be held.
-func (o *feedOutput) newLocalBackend(state hls.PlaylistContinuity, now time.Time) (segmentProvider, error) {
-	opt, previous := o.cfg.muxerOptions(o.feed), o.takeRetired("", false)
-	isLadder := ladder.Has(o.feed)
-	start := func(previous *hls.Muxer) (segmentProvider, error) {
-		if isLadder {
-			return o.newLadderProvider(opt, previous), nil
-		}
-		return o.newLocalSegmentProvider(opt, previous)
-	}
-	failed := o.feed.FailedRank()
-	if !o.outranks(failed) {
-		o.failedRank = failed
-	}
-	if len(previous) == 1 && isLadder == (previous[0].Ladder() != nil) && continuityOf(previous[0]).Number >= o.seen {
-		return start(previous[0])
-	}
-	for _, m := range previous {
-		c := continuityOf(m)
-		state.Number, state.Breaks = max(state.Number, c.Number), max(state.Breaks, c.Breaks)
-		o.advanceCutoff(now)
-	}
-	// A packager that has withdrawn its claim is about to offer its window, which a hurried playlist would forestall.
-	isWindowLost := len(previous) > 0 || failed != 0
-	opt.HasPlayers = isWindowLost && o.hasWaitingPlayers(now)
-	opt.ReplacesOpen = opt.HasPlayers && len(previous) == 0 && !isLadder && o.canReplaceOpen(state)
-	if opt.ReplacesOpen {
-		o.firstNumber = state.Number + 1 // sealing completes the old packager's open segment
-	} else {
-		// Starting at the Unix time keeps the media sequence from going back for players that come from another edge,
-		// because segments last longer than a second.
-		state.Number = max(state.Number, o.seen, now.Unix())
-		o.firstNumber = state.Number
-	}
-	opt.Terms, o.firstBreaks = state, state.Breaks
-	o.isStandIn = failed != 0
-	o.awaitsMedia = o.failedRank != 0 && !isLadder // a ladder has no history from before the failure
-	return start(nil)
 }
 
 // canServePeer reports whether another edge may get its files here. See packagerEdge.
@@ -280,15 +210,34 @@ func (o *feedOutput) Flush(flow.DatagramBatch) (more bool) {
 	return false
 }
 
-// advance lets the backend process new frames, and replaces it if another edge should package. o.mu must be held.
+// advance lets the backend and the spare process new frames, and follows a change of the packager. o.mu must be held.
 func (o *feedOutput) advance(now time.Time) {
-	if m := o.current.Load(); m != nil && o.failedRank != 0 {
-		o.followPackager(*m, now) // the old packager may be back, and then keeps the stream
+	if o.spare != nil {
+		o.spare.work()
+	}
+	if o.role == roleStandIn { // the old packager may be back, and then keeps the stream
+		o.followPackager(now)
 	}
 	if m := o.current.Load(); m != nil {
 		o.work(*m, now)
-		o.followPackager(*m, now)
 	}
+	o.followPackager(now)
+}
+
+// backend returns the current backend, or nil.
+func (o *feedOutput) backend() segmentProvider {
+	if m := o.current.Load(); m != nil {
+		return *m
+	}
+	return nil
+}
+
+// localBackend returns the current backend if it packages on this edge, or else nil.
+func (o *feedOutput) localBackend() localProvider {
+	if m := o.backend(); m != nil {
+		return m.local()
+	}
+	return nil
 }
 
 // IsIdle implements flow.IdleReceiver. A ladder is never idle, since it aligns its renditions by their arrival.
@@ -306,8 +255,9 @@ func (o *feedOutput) IsIdle() bool {
 func (o *feedOutput) sweep(now time.Time) {
 	o.expireRetired(now)
 	o.recent.sweep(now)
-	o.keepHistory(now)
-	o.expireLeftover(now)
+	if !o.hasWaitingPlayers(now) {
+		o.lastPeer.Store(nil)
+	}
 	target := time.Duration(o.continuity().Segment) * time.Second
 	timeout := playerTimeout + 2*target
 	if o.feed.IsInTheWay() {
@@ -318,6 +268,7 @@ func (o *feedOutput) sweep(now time.Time) {
 	for _, p := range gone {
 		o.feed.Unsubscribe(p)
 	}
+	o.considerSpare(now)
 	if left+len(gone) > 0 || o.recorder != nil { // after a stall, all players time out at once
 		o.lastUsed = now
 	} else if now.Sub(o.lastUsed) > o.cfg.Linger {
@@ -409,9 +360,9 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 // stop closes the output's backend, and unregisters from the fan-out workers. o.mu must be held.
 func (o *feedOutput) stop() {
 	o.closeBackend()
+	o.setRole(o.role.next(situation{isStopped: true}))
 	o.recent.sweep(time.Now().Add(recentFileTTL))
-	o.history.release()
-	o.leftover.Store(nil)
+	o.lastPeer.Store(nil)
 	o.retired = nil
 	o.hasRetired.Store(false)
 	if o.member != nil {
@@ -424,7 +375,10 @@ func (o *feedOutput) stop() {
 func (o *feedOutput) closeBackend() {
 	if m := o.current.Swap(nil); m != nil {
 		if o.recorder != nil {
-			(*m).(localProvider).seal() // keeps the last segments for it
+			for _, muxer := range (*m).local().muxers() {
+				muxer.Pause() // completes the last segment, unless a successor will
+			}
+			(*m).local().seal() // keeps the last segments for it
 			o.endRecorder()
 		}
 		o.continuities.Add(o.feed.StreamKey, (*m).continuity())

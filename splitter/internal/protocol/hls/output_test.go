@@ -73,7 +73,7 @@ func TestFlowIsIdleForStandardPlayers(t *testing.T) {
 		for name, want := range map[string]bool{
 			plainName: true, "/" + hls.StandardPlaylist: true, "/weir_0_seg1.m4s": true,
 			indexName: false, "/" + hls.LowLatencyPlaylist: false, "/weir_low_video.m3u8": false,
-			manifestName: false, "/weir_dash_0_video_seg_1.m4s": false,
+			manifestName: false, "/weir_dash_0123abcd_video_seg_1.m4s": false,
 		} {
 			if _, err := out.respond(canceled, name, nil); !errors.Is(err, hls.ErrTimeout) {
 				t.Errorf("%s: %v, want a timeout", name, err)

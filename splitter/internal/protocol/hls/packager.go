@@ -13,9 +13,8 @@ import (
 	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
-	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/flow"
-	"weir/splitter/internal/media/frames"
+	"weir/splitter/internal/output/ladder"
 	"weir/splitter/internal/output/remux"
 )
 
@@ -24,6 +23,7 @@ type localSegmentProvider struct {
 	muxerFiles
 	last   *mp4.Fragment // the last fragment given to muxer
 	cutoff remux.Cutoff
+	query  string
 	sealed bool
 	member *remux.Member
 	detach func() // the MP4 packager from the stage
@@ -44,6 +44,9 @@ func isUrgent(name string) bool {
 
 // A localProvider is a segmentProvider that packages on this edge.
 type localProvider interface {
+	segmentProvider
+	// promote makes a standby continue a window; see hls.Muxer.Promote.
+	promote(window *hls.Muxer)
 	// seal ends the muxer, and returns it if that leaves a window to retire.
 	seal() *hls.Muxer
 	isSealed() bool
@@ -84,9 +87,12 @@ func (c *Config) muxerOptions(f *live.Feed) hls.Options {
 	}
 }
 
-// newLocalSegmentProvider returns a backend that continues previous from the feed's last keyframe, or for a recording
-// from the next frame. If previous is nil, it starts with opt.Terms, and with the history since o.cutoff.
-func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxer) (segmentProvider, error) {
+// newLocalProvider returns a backend that continues previous, at its seam or else from the feed's last keyframe. If
+// previous is nil, it starts with opt.Terms, and with the history since o.cutoff. o.mu must be held.
+func (o *feedOutput) newLocalProvider(opt hls.Options, previous *hls.Muxer) (localProvider, error) {
+	if ladder.Has(o.feed) {
+		return o.newLadderProvider(opt, previous), nil
+	}
 	m := o.member
 	packager, err := remux.NewProgramPackager(o.feed, m.Stage.Tracks())
 	if err != nil {
@@ -97,16 +103,12 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 	opt.LiveEdge = src.LiveEdge
 	opt.SourceTime = func(f *mp4.Fragment) time.Duration { return src.SourceTimeOf(f.PTS) }
 	c := &localSegmentProvider{member: m, last: packager.Newest()}
-	sink := frames.Sink(packager)
 	if previous == nil {
-		if opt.HasPlayers {
-			newReader = o.history.take
-		}
-		opt.ShortStart = opt.ShortStart || src.HasShortHistory()
+		opt.ShortStart = src.HasShortHistory()
 		c.muxer, c.cutoff = hls.New(opt), remux.Cutoff{Flow: src, Time: o.cutoff}
-		if opt.ReplacesOpen {
-			o.recoverHistory()
-			sink = c.continueAt(o.unlisted.start, packager)
+		if opt.HasPlayers {
+			o.continueTimestamps(packager)
+			newReader = (*flow.Flow).NewReaderAcrossLoss
 		} else {
 			packager.StartAt(o.startAt)
 		}
@@ -114,9 +116,7 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 		var start time.Duration
 		c.muxer, start = previous.Resume(opt)
 		seam := c.muxer.Seam(packager.Tracks()[0])
-		if opt.IsRecorded {
-			m.Attach(&seam, newReader)() // reads the history
-		}
+		m.Attach(&seam, newReader)() // reads the history
 		if seam.IsFound {
 			packager.Shift(seam.Offset)
 			c.muxer.Continue()
@@ -125,22 +125,19 @@ func (o *feedOutput) newLocalSegmentProvider(opt hls.Options, previous *hls.Muxe
 			newReader = (*flow.Flow).NewReader
 		}
 	}
-	c.dash, c.detach = dash.New(c.muxer, opt.Query), sync.OnceFunc(m.Attach(sink, newReader))
+	c.query, c.detach = opt.Query, sync.OnceFunc(m.Attach(packager, newReader))
+	c.dash = dash.New(c.muxer, c.query)
 	return c, nil
 }
 
-// continueAt returns the sink through which the first segment after the cutoff begins at the given timestamp.
-func (p *localSegmentProvider) continueAt(start time.Duration, packager *mp4.Packager) frames.Sink {
-	cutoff := p.cutoff
-	if packager.Tracks()[0].Kind == media.Video {
-		return &continuingPackager{Packager: packager, isEarly: cutoff.Drops, start: start}
-	}
-	packager.StartAt(start)
-	p.cutoff = remux.Cutoff{}
-	return &cutPackager{Packager: packager, cutoff: cutoff}
+func (p *localSegmentProvider) promote(window *hls.Muxer) {
+	p.muxer.Promote(window)
+	p.dash = dash.New(p.muxer, p.query) // for the muxer's new ID
 }
 
 func (p *localSegmentProvider) edge() string { return "" }
+
+func (p *localSegmentProvider) local() localProvider { return p }
 
 func (p *localSegmentProvider) work() {
 	var fs []*mp4.Fragment

@@ -19,7 +19,6 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/sys/host"
-	"weir/proxy/sys/moment"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/live"
@@ -39,14 +38,11 @@ type peerSegmentProvider struct {
 	unlisted position        // likewise
 	isEnded  bool            // it belongs to an endedStream
 
-	reading       atomic.Int64 // bytes reserved for the responses that are being read
-	isUnreachable atomic.Bool  // the last request has got no response
-	lastSegment   moment.Time  // a player's last request for a file that is neither a playlist nor a part
+	reading atomic.Int64 // bytes reserved for the responses that are being read
 
 	mu        sync.Mutex
 	state     hls.PlaylistContinuity
 	listing   listing
-	playlists map[string]lastPlaylist  // by name; see isFollowed
 	responses map[string]*peerResponse // by name and query
 }
 
@@ -63,10 +59,10 @@ type peerResponse struct {
 // it.
 const continuityHeader = "Weir-Live"
 
-// cutoffHeader has the age of the sender's handoverState.cutoff, as a Go duration. Older edges ignore it.
+// cutoffHeader has the age of the sender's handoverState.cutoff, as a Go duration.
 const cutoffHeader = "Weir-Cutoff"
 
-// endedHeader says that the sender has lost the stream, and asks for its last files. Older edges ignore it.
+// endedHeader says that the sender has lost the stream, and asks for its last files.
 const endedHeader = "Weir-Ended"
 
 var (
@@ -96,11 +92,13 @@ func (o *feedOutput) newPeerBackend(edge string, state hls.PlaylistContinuity) s
 	return &peerSegmentProvider{
 		peer: edge, client: o.feed.Edges, feed: o.feed.StreamKey, log: o.feed.Log, ctx: ctx, stop: stop,
 		requests: &o.requests, state: state, cutoff: o.cutoff, responses: map[string]*peerResponse{},
-		unlisted: o.unlisted, listing: listing{seen: o.seen}, playlists: map[string]lastPlaylist{},
+		unlisted: o.unlisted, listing: listing{seen: o.seen},
 	}
 }
 
 func (pp *peerSegmentProvider) edge() string { return pp.peer }
+
+func (pp *peerSegmentProvider) local() localProvider { return nil }
 
 func (pp *peerSegmentProvider) work() {}
 
@@ -123,9 +121,6 @@ func (pp *peerSegmentProvider) lastListing() listing {
 }
 
 func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
-	if !isPlaylist(name) && !isPart(name) {
-		pp.lastSegment.Store(time.Now())
-	}
 	desc := url.Values{}
 	for _, directive := range []string{"_HLS_msn", "_HLS_part"} {
 		if v := query.Get(directive); v != "" && strings.HasSuffix(name, ".m3u8") {
@@ -215,9 +210,6 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 		req.Header.Set(endedHeader, "1")
 	}
 	res, err := pp.client.AskEdge(pp.peer, req)
-	if ctx.Err() == nil {
-		pp.isUnreachable.Store(err != nil)
-	}
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errPeerUnavailable, err)
 	}
@@ -236,7 +228,6 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if res.StatusCode == http.StatusOK {
 		pp.listing.update(res.Header, state, time.Now())
 	}
-	open := pp.listing.open
 	pp.mu.Unlock()
 	if err := peerError(res); err != nil {
 		return nil, err
@@ -245,13 +236,9 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if err != nil {
 		return nil, err
 	}
-	a := &hls.Response{
+	return &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
-	}
-	if isFollowed(name) {
-		pp.notePlaylist(name, lastPlaylist{a, open.number})
-	}
-	return a, nil
+	}, nil
 }
 
 func newPeerRequest(ctx context.Context, u *url.URL, state hls.PlaylistContinuity) *http.Request {

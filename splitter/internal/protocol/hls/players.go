@@ -16,6 +16,7 @@ import (
 type playerSet struct {
 	mu      sync.Mutex
 	players map[playerID]*player
+	peers   int // edges among them
 }
 
 // A playerID distinguishes players, as far as their requests allow.
@@ -89,6 +90,9 @@ func (s *playerSet) add(p *player) {
 	if s.players == nil {
 		s.players = map[playerID]*player{}
 	}
+	if p.isPeer {
+		s.peers++
+	}
 	p.pending++
 	s.players[idOf(p.viewer)] = p
 	p.forgetRequest()
@@ -110,6 +114,9 @@ func (s *playerSet) sweep(since time.Time) (gone []*player, left int) {
 		if p.pending == 0 && p.lastSeen.Before(since) {
 			delete(s.players, id)
 			gone = append(gone, p)
+			if p.isPeer {
+				s.peers--
+			}
 		}
 	}
 	return gone, len(s.players)
@@ -134,4 +141,11 @@ func (s *playerSet) count() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return len(s.players)
+}
+
+// hasViewers reports whether there is a player that is not another edge.
+func (s *playerSet) hasViewers() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return len(s.players) > s.peers
 }

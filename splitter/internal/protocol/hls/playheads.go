@@ -35,7 +35,7 @@ func importPlayheads(p segmented.Playheads, old proxy.OldProcess) error {
 	ctx, cancel := context.WithTimeout(context.Background(), playheadsTimeout)
 	defer cancel()
 	r := old.ReadOldProcess(ctx, PlayheadsID)
-	if r == nil { // an older release
+	if r == nil {
 		return nil
 	}
 	defer r.Close()

@@ -103,12 +103,8 @@ func (o *feedOutput) keepRecording(recorders *sync.WaitGroup) {
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	m := o.current.Load()
-	if m == nil {
-		return
-	}
-	local, isLocal := (*m).(localProvider)
-	if !isLocal || local.isSealed() {
+	local := o.localBackend()
+	if local == nil || local.isSealed() {
 		return
 	}
 	if o.recorder == nil {

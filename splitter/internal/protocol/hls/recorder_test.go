@@ -46,7 +46,13 @@ func newRadio(t *testing.T, up proxy.Upstream, window time.Duration) *feedOutput
 		<-ctx.Done()
 		return nil
 	}
-	r := livetest.NewRegistry(t, live.RegistryConfig{Upstream: up, Pull: pull, Linger: time.Hour}, nil)
+	cfg := live.RegistryConfig{Upstream: up, Pull: pull, Linger: time.Hour}
+	cfg.Neighbors.Directory, _ = up.(proxy.Directory) // a fake has the roles that its test needs
+	cfg.Neighbors.Edges, _ = up.(proxy.PeerRequester)
+	cfg.Neighbors.Membership, _ = up.(proxy.Membership)
+	cfg.Neighbors.OldProcess, _ = up.(proxy.OldProcess)
+	cfg.Neighbors.Successor, _ = up.(proxy.Successor)
+	r := livetest.NewRegistry(t, cfg, nil)
 	r.SetTimeshiftRules(live.TimeshiftRules{{Path: "/radio", Window: window}})
 	f, err := r.Open(t.Context(), live.StreamKey{Path: "/radio"})
 	proxytest.Must(t, err)

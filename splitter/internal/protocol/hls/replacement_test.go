@@ -61,6 +61,8 @@ func TestReplacementRepeatsNothing(t *testing.T) {
 // A slowSealer lets the requests that its seal has woken run before the output removes it.
 type slowSealer struct{ *localSegmentProvider }
 
+func (p slowSealer) local() localProvider { return p }
+
 func (p slowSealer) seal() *hls.Muxer {
 	m := p.localSegmentProvider.seal()
 	for range 10000 {

@@ -1,7 +1,8 @@
 // Package hls serves feeds as low-latency HLS and DASH. In a cluster, a stream is packaged only by the edge that pulls
-// it from the origin; the other edges fetch from that one. See handover.go for what happens when that edge changes.
+// it from the origin; the other edges fetch from that one. role.go decides which an edge does. A planned change of the
+// packager is in handover.go, and its failure in spare.go and takeover.go.
 //
-// Lock order: feedOutput.mu, playerSet.mu.
+// Lock order: feedOutput.mu, and then playerSet.mu or spare.mu.
 package hls
 
 import (
@@ -21,6 +22,7 @@ import (
 	"weir/proxy"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/sys/hashlru"
+	"weir/proxy/sys/host"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/format/hls/hlsts"
@@ -54,7 +56,7 @@ const (
 
 var aacNames = map[string]string{indexName: aacIndexName, plainName: aacPlainName}
 
-// withAAC returns a respondFunc whose multivariant playlists have all audio in AAC, unless an older edge packages them.
+// withAAC returns a respondFunc whose multivariant playlists have all audio in AAC, where the packager has such a one.
 func (respond respondFunc) withAAC() respondFunc {
 	return func(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 		if other, ok := aacNames[name]; ok {
@@ -86,6 +88,7 @@ type Config struct {
 	ts        tsCache
 	converter *segmentaudio.Converter
 	stalls    *stallDetector
+	spares    *spareBudget
 	watched   *sync.Map // by live.StreamKey: the last *feedOutput with a backend, also for a while after its end
 }
 
@@ -101,7 +104,7 @@ const maxContinuities = 4096
 
 // Register adds the routes of HLS and DASH. The function that it returns must run while they are served.
 func Register(cfg Config) (run func(context.Context)) {
-	cfg.stalls = &stallDetector{}
+	cfg.stalls, cfg.spares = &stallDetector{}, &spareBudget{limit: host.Budget(maxSpareBytes)}
 	cfg.ts, cfg.watched = tsCache{loadcache.New[*hls.Response](maxTSBytes, cfg.Log)}, &sync.Map{}
 	cfg.converter = segmentaudio.New(cfg.Feeds.Converters(), cfg.Log)
 	s := &server{Config: cfg, startedAt: time.Now()}
@@ -154,6 +157,10 @@ func (s *server) serve(w http.ResponseWriter, r *http.Request) bool {
 	v := proxy.ViewerFrom(r.Context())
 	if v.Peer && v.Route.Suffix == windowName {
 		s.serveWindows(w, r, s.Feeds.Active(web.KeyOf(v)))
+		return true
+	}
+	if v.Peer && v.Route.Suffix == copyName {
+		s.serveCopy(w, r, s.Feeds.Active(web.KeyOf(v)))
 		return true
 	}
 	if !isPlaylist(v.Route.Suffix) && s.serveEnded(w, r) {

@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -18,14 +17,10 @@ import (
 	"time"
 
 	"weir/proxy"
-	"weir/proxy/format/rtp"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/hls"
-	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
-	"weir/splitter/internal/media"
-	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/web"
 )
 
@@ -57,10 +52,13 @@ type packagingEdge struct {
 	proxy.Membership
 	drainingEdge
 	hasFailed, hasWithdrawn atomic.Bool
+	isOlder                 bool // it gives no copies
 }
 
-func (e *packagingEdge) AllHolders(string) []proxy.Holder {
-	if e.hasWithdrawn.Load() {
+func (*packagingEdge) CanOwn() bool { return true }
+
+func (e *packagingEdge) AllHolders(key string) []proxy.Holder {
+	if e.hasWithdrawn.Load() || strings.HasPrefix(key, "spare:") {
 		return nil
 	}
 	return []proxy.Holder{{Edge: "b", Rank: 100}}
@@ -80,9 +78,12 @@ func (e *packagingEdge) AskEdge(_ string, req *http.Request) (*http.Response, er
 	s := &server{Config: Config{Router: web.NewRouter(web.Config{Feeds: e.feeds, Gate: proxy.Open})}}
 	s.outputs.New = func(*live.Feed) *feedOutput { return e.out }
 	w, r := httptest.NewRecorder(), req.WithContext(proxy.WithViewer(req.Context(), &proxy.Viewer{Peer: true}))
-	if name := req.URL.Path[len("/radio"):]; name == windowName {
+	switch name := req.URL.Path[len("/radio"):]; {
+	case name == windowName:
 		s.serveWindows(w, r, e.out.feed)
-	} else {
+	case name == copyName && !e.isOlder:
+		s.serveCopy(w, r, e.out.feed)
+	default:
 		s.serveFeed(w, r, e.out.feed, name)
 	}
 	return w.Result(), nil
@@ -128,11 +129,7 @@ func TestStandInContinuesWhereThePlaylistEnds(t *testing.T) {
 		_, listed := frameRange(t, e.out)
 		e.hasFailed.Store(true)
 		o.feed.Flow.SourceLost()
-		playAll(460, 520, o)
-		if !isStarting(*o.current.Load()) {
-			t.Fatal("the other edge has had no time to return")
-		}
-		playAll(520, 530, o)
+		playAll(460, 530, o)
 		if isStarting(*o.current.Load()) {
 			t.Fatal("running players have no playlist")
 		}
@@ -178,127 +175,34 @@ func TestStandInWithoutPlayersHasTheOpenSegment(t *testing.T) {
 	f("the history has been freed", 620, false)
 }
 
-// In MPEG-TS, audio is often ahead of the video, so a segment ends with audio from after the next keyframe.
-func TestStandInRepeatsNoAudio(t *testing.T) {
-	const frame, lead, gop = 20 * time.Millisecond, 10, 50
-	tracks := media.Tracks(proxytest.ParseSDP(t, proxytest.SDPVideoAudio).Media)
-	sets := [][]byte{[]byte("\x67\x42\xc0\x1e\x95\xa7\x90"), []byte("\x68\xce\x38\x80")}
-	video, err := frames.ParseVideoParams(rtp.H264, sets)
-	proxytest.Must(t, err)
-	audio := frames.AudioParamsOf(&tracks[1])
-	// thirdKeyframe returns its fragment, of a packager that gets the frames from the given one on.
-	thirdKeyframe := func(from int, wrap func(*mp4.Packager) frames.Sink) *mp4.Fragment {
-		p, err := mp4.NewProgramPackager(tracks)
-		proxytest.Must(t, err)
-		sink := wrap(p)
-		for n := from; n <= 2*gop; n++ {
-			at := time.Duration(n) * frame
-			data := fmt.Appendf(nil, "\xfc audio %d.", n+lead)
-			sink.WriteFrame(&media.Frame{Track: 1, Audio: audio, PTS: at + lead*frame, Duration: frame, Data: data})
-			sink.WriteFrame(&media.Frame{Video: video, PTS: at, DTS: at, Duration: frame, IsKey: n%gop == 0})
-		}
-		return p.Newest()
-	}
-	old := thirdKeyframe(0, func(p *mp4.Packager) frames.Sink {
-		p.StartAt(time.Minute)
-		return p
-	})
-	standIn := thirdKeyframe(gop, func(p *mp4.Packager) frames.Sink {
-		isEarly := func(pts, _ time.Duration) bool { return pts < old.PTS-keyframeMargin }
-		return &continuingPackager{Packager: p, isEarly: isEarly, start: old.Begins}
-	})
-	samples := func(f *mp4.Fragment) []byte { return f.Bytes[bytes.Index(f.Bytes, []byte("mdat")):] }
-	if (standIn.Begins-old.Begins).Abs() > time.Millisecond || !bytes.Equal(samples(standIn), samples(old)) {
-		t.Errorf("got %q at %v, want %q at %v", samples(standIn), standIn.Begins, samples(old), old.Begins)
-	}
-}
-
 func textOf(t *testing.T, o *feedOutput, name string) string {
 	a, err := o.respond(t.Context(), name, nil)
 	proxytest.Must(t, err)
 	return string(bytes.Join(a.Pieces, nil))
 }
 
-// lastSegmentOf reloads a playlist, and returns the name of its last segment.
-func lastSegmentOf(t *testing.T, o *feedOutput, playlist string) string {
-	text := textOf(t, o, playlist)
-	name, _, _ := strings.Cut(text[strings.LastIndex(text, "\n"+hls.Prefix)+1:], "\n")
-	return "/" + name
-}
-
 // loadPart requests the newest part, like a low-latency player.
 func loadPart(t *testing.T, o *feedOutput) {
-	text := textOf(t, o, lowLatencyName)
+	text := textOf(t, o, "/"+hls.LowLatencyPlaylist)
 	_, rest, _ := strings.Cut(text[strings.LastIndex(text, "#EXT-X-PART:"):], `URI="`)
 	name, _, _ := strings.Cut(rest, `"`)
 	textOf(t, o, "/"+name)
 }
 
-func TestLastSegmentOfFailedPackagerStaysAvailable(t *testing.T) {
-	f := func(playlist string, othersLoadParts bool) {
-		synctest.Test(t, func(t *testing.T) {
-			o, e := newPeerOfPackager(t)
-			if othersLoadParts {
-				loadPart(t, e.out)
-			}
-			known := lastSegmentOf(t, o, playlist)
-			textOf(t, o, known)
-			playAll(460, 575, o, e.out)
-			last := lastSegmentOf(t, e.out, playlist)
-			e.hasFailed.Store(true)
-			o.feed.Flow.SourceLost()
-			playAll(575, 590, o)
-			isListed := last != known && lastSegmentOf(t, o, playlist) == last
-			if !isListed || textOf(t, o, last) != textOf(t, e.out, last) {
-				t.Errorf("%s, parts %t: a player that reloads late misses the last segment", playlist, othersLoadParts)
-			}
-			playAll(590, 750, o)
-			if strings.Contains(textOf(t, o, playlist), last[1:]) {
-				t.Errorf("%s, parts %t: the old playlist is still served", playlist, othersLoadParts)
-			}
-			if first, _ := frameRange(t, o); (first >= 574) != othersLoadParts {
-				t.Errorf("%s, parts %t: the new playlist starts at frame %d", playlist, othersLoadParts, first)
-			}
-		})
-	}
-	f(standardName, false)
-	f(lowLatencyName, false)
-	f(standardName, true)
-	f(lowLatencyName, true)
-}
-
-// Fetching the segments too would double the traffic between edges.
-func TestEdgeWithOnlyLowLatencyPlayersFetchesNoSegments(t *testing.T) {
+func TestRelayedFilesOutlastTheirPackager(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		o, e := newPeerOfPackager(t)
-		peer := (*o.current.Load()).(*peerSegmentProvider)
-		for n := 460; n < 800; n += 20 {
-			loadPart(t, o)
-			playAll(n, n+20, o, e.out)
-		}
-		if name := lastSegmentOf(t, o, lowLatencyName); peer.cachedFile(name) != nil {
-			t.Errorf("the edge has fetched %s", name)
-		}
-	})
-}
-
-func TestOldProcessServesTheLastPlaylistOfAFailedPackager(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o, e := newPeerOfPackager(t)
-		playAll(460, 475, o, e.out)
-		last, err := o.respond(t.Context(), standardName, nil)
-		proxytest.Must(t, err)
-		peer := (*o.current.Load()).(*peerSegmentProvider)
-		o.cfg.Feeds.LeaveShared(t.Context())
+		text := textOf(t, o, "/"+hls.StandardPlaylist)
+		name := "/" + strings.TrimSpace(text[strings.LastIndex(text, "\n"+hls.Prefix):])
+		want := textOf(t, o, name)
 		e.hasFailed.Store(true)
-		<-time.After(playlistTTL + time.Millisecond)
-		began := time.Now()
-		if _, err := peer.respond(t.Context(), standardName, nil); !errors.Is(err, errPeerUnavailable) {
-			t.Fatal(err)
+		playAll(460, 660, o)
+		if textOf(t, o, name) != want {
+			t.Errorf("%s has changed", name)
 		}
-		playAll(475, 480, o)
-		if got := o.leftoverFile(standardName, nil, began); got != last {
-			t.Errorf("a player that waits gets %v", got)
+		playAll(660, 1000, o)
+		if _, err := o.respond(t.Context(), name, nil); !errors.Is(err, hls.ErrNotFound) {
+			t.Errorf("%s is kept: %v", name, err)
 		}
 	})
 }
@@ -340,10 +244,12 @@ func TestSuccessorWaitsForTheWindowOfADrain(t *testing.T) {
 	})
 }
 
-func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
-	f := func(name string, last func(*testing.T, *feedOutput), wantsNext bool) {
+func TestColdStartContinuesNumbersAndTimestamps(t *testing.T) {
+	// skipped is how many segments after the open one players may have had media of.
+	f := func(name string, last func(*testing.T, *feedOutput), skipped int64) {
 		synctest.Test(t, func(t *testing.T) {
 			o, e := newPeerOfPackager(t)
+			<-time.After(playlistTTL)
 			last(t, o)
 			playAll(460, 465, o, e.out)
 			open, before := muxerOf(e.out).OpenSegment(), e.out.continuity()
@@ -354,8 +260,8 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 			all, _, err := standIn.Segments(t.Context())
 			proxytest.Must(t, err)
 			hasDiscontinuity := o.continuity().Breaks > before.Breaks
-			isNext := all[0].Number == open.Number && (all[0].Start-open.Start).Abs() <= time.Millisecond
-			if isNext != wantsNext || !hasDiscontinuity || all[0].Number < open.Number {
+			step, limit := all[0].Start-open.Start, time.Duration(skipped)*gridInterval+2*keyframeMargin
+			if all[0].Number != open.Number+skipped || step < 0 || step > limit || !hasDiscontinuity {
 				t.Errorf("%s: %+v follows %+v; discontinuity: %t", name, all[0], open, hasDiscontinuity)
 			}
 			e.hasFailed.Store(false)
@@ -365,19 +271,9 @@ func TestStandInContinuesNumbersAndTimestamps(t *testing.T) {
 			}
 		})
 	}
-	f("a player has the last playlist", func(t *testing.T, o *feedOutput) {
-		<-time.After(playlistTTL)
-		_, err := o.respond(t.Context(), "/"+hls.StandardPlaylist, nil)
-		proxytest.Must(t, err)
-	}, true)
-	f("no player has reloaded since the last segment", func(*testing.T, *feedOutput) {}, true)
-	f("the packager has listed more than it has sent", func(_ *testing.T, o *feedOutput) {
-		peer := (*o.current.Load()).(*peerSegmentProvider)
-		peer.mu.Lock()
-		defer peer.mu.Unlock()
-		clear(peer.playlists) // stops follow
-		peer.listing.start, peer.listing.due = peer.listing.start.Add(-gridInterval), peer.listing.due.Add(-gridInterval)
-	}, false)
+	f("a player has the last playlist", func(t *testing.T, o *feedOutput) { textOf(t, o, "/"+hls.StandardPlaylist) }, 0)
+	f("no player has reloaded since the last segment", func(*testing.T, *feedOutput) {}, 0)
+	f("a player loads parts", loadPart, 1)
 }
 
 // Sealing turns the first frames of a recording into a window, although no player has seen them.
@@ -477,6 +373,7 @@ func TestStandInKeepsTheStream(t *testing.T) {
 			e.hasFailed.Store(true)
 			if hasServed {
 				playAll(460, 700, o, e.out)
+				textOf(t, e.out, "/"+hls.StandardPlaylist)
 			} else {
 				playAll(460, 700, o)
 			}

@@ -2,7 +2,6 @@ package hls
 
 import (
 	"context"
-	"errors"
 	"net/url"
 	"slices"
 	"strings"
@@ -35,29 +34,14 @@ func (c tsCache) around(f *live.Feed, packaged respondFunc) respondFunc {
 		if segment, ok := hlsts.ParseSegment(name); ok {
 			return c.segment(ctx, id+name, segment, packaged)
 		}
-		source, ok := hlsts.PlaylistSource(name, plainName)
-		if !ok {
-			return packaged(ctx, name, query)
-		}
 		if name == tsName {
 			name = aacTSName
 		}
-		a, err := packaged(ctx, name, nil)
-		if errors.Is(err, hls.ErrNotFound) {
-			return legacyTSPlaylist(ctx, source, packaged)
+		if _, isTS := hlsts.PlaylistSource(name, plainName); isTS {
+			query = nil
 		}
-		return a, err
+		return packaged(ctx, name, query)
 	}
-}
-
-// legacyTSPlaylist converts the playlist called source, for a packaging edge that cannot.
-func legacyTSPlaylist(ctx context.Context, source string, packaged respondFunc) (*hls.Response, error) {
-	a, err := packaged(ctx, source, nil)
-	if err != nil {
-		return nil, err
-	}
-	text, err := hlsts.ConvertLegacy(a.Pieces[0])
-	return &hls.Response{Type: a.Type, Pieces: [][]byte{text}}, err
 }
 
 // awaitSegments waits until a variant of a multivariant playlist has three segments, as players expect (RFC 8216

@@ -23,12 +23,11 @@ type packedAudioSource struct {
 	desc    *sdp.Session
 	first   *downloadedSegment
 	cancel  context.CancelFunc
-	missing string // see live.TrackOmittingSource
+	missing string // see live.SourceFeatures
 }
 
 var (
-	_ live.Source          = (*packedAudioSource)(nil)
-	_ live.ResumableSource = (*packedAudioSource)(nil)
+	_ live.Source = (*packedAudioSource)(nil)
 )
 
 // isPackedAudio reports whether a segment starts with an audio frame, or with the ID3 tag that holds its timestamp.
@@ -49,8 +48,13 @@ func openAudioSource(v *loadedVariant, first *downloadedSegment, end context.Can
 	return source, nil
 }
 
-// Missing implements live.TrackOmittingSource.
+// Missing is for live.SourceFeatures.
 func (s *packedAudioSource) Missing() string { return s.missing }
+
+// Features implements live.Source.
+func (s *packedAudioSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: s, Missing: s.Missing, LastProgress: s.LastProgress}
+}
 
 // Description implements live.Source.
 func (s *packedAudioSource) Description() *sdp.Session { return s.desc }

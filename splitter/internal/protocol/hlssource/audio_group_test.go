@@ -17,7 +17,7 @@ import (
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/mpegts/tsrtp"
-	"weir/splitter/internal/live"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/media/frames"
@@ -66,7 +66,7 @@ func demuxClip(t *testing.T) *cliptest.Clip {
 func tsSegments(t *testing.T, c *cliptest.Clip, track int, duration time.Duration) (all [][]byte) {
 	t.Helper()
 	c.Next = 0
-	p, err := mpegts.New(&loopedTrack{Clip: c, track: track}, c.Media[track:track+1])
+	p, err := muxtest.NewTS(&loopedTrack{Clip: c, track: track}, c.Media[track:track+1])
 	proxytest.Must(t, err)
 	now, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -269,7 +269,7 @@ func TestSeparateAudioRendition(t *testing.T) {
 				ctx, end := context.WithTimeout(t.Context(), 30*time.Second)
 				defer end()
 				source := s.open(t, ctx, end)
-				if missing := source.(live.TrackOmittingSource).Missing(); missing != "" ||
+				if missing := source.Features().Missing(); missing != "" ||
 					len(source.Description().Media) != 3 {
 					t.Fatalf("%d tracks, missing: %s", len(source.Description().Media), missing)
 				}
@@ -312,7 +312,7 @@ func TestVideoPlaysWithoutAudioRendition(t *testing.T) {
 		ctx, end := context.WithTimeout(t.Context(), 10*time.Second)
 		defer end()
 		source := s.open(t, ctx, end)
-		if missing := source.(live.TrackOmittingSource).Missing(); !strings.Contains(missing, "404") {
+		if missing := source.Features().Missing(); !strings.Contains(missing, "404") {
 			t.Errorf("Missing() = %q, want the status of the audio playlist", missing)
 		}
 		sink := &tsSink{limit: 1, cancel: end}

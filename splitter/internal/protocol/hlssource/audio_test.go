@@ -94,7 +94,7 @@ func TestMissingAudioIsReported(t *testing.T) {
 		})
 		ctx, end := context.WithCancel(t.Context())
 		defer end()
-		source := s.open(t, ctx, end).(live.TrackOmittingSource)
+		source := s.open(t, ctx, end).Features()
 		if missing := source.Missing(); (missing == "") != (len(segment) == len(clip)) {
 			t.Errorf("a segment of %d bytes: Missing() = %q", len(segment), missing)
 		}

@@ -21,6 +21,7 @@ import (
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/input/fetch"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -124,7 +125,7 @@ func newFMP4Clip(t testing.TB) (s fmp4Clip) {
 	file := livetest.Clip(t)
 	r := &cliptest.DemuxSink{}
 	proxytest.Must(t, mpegts.NewDemuxer(r).Demux(file))
-	p, err := mp4.New(&r.Clip, r.Media)
+	p, err := muxtest.NewMP4(&r.Clip, r.Media)
 	proxytest.Must(t, err)
 	begin := p.Newest()
 	for p.Work(1000) {

@@ -60,8 +60,8 @@ func (r *progressReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// LastProgress implements live.SegmentedSource for the sources that embed l.
+// LastProgress is for live.SourceFeatures, in the sources that embed l.
 func (l *playlistFollower) LastProgress() time.Time { return l.progress.overdueAt.Load() }
 
-// LastProgress implements live.SegmentedSource.
+// LastProgress is for live.SourceFeatures.
 func (ds *demuxingSource) LastProgress() time.Time { return ds.all[0].LastProgress() }

@@ -25,7 +25,7 @@ import (
 type demuxingSource struct {
 	*program
 	all     []*rendition
-	missing string // see live.TrackOmittingSource
+	missing string // see live.SourceFeatures
 	pacer   tsrtp.Pacer
 	cancel  context.CancelFunc
 
@@ -35,9 +35,7 @@ type demuxingSource struct {
 }
 
 var (
-	_ live.Source              = (*demuxingSource)(nil)
-	_ live.ResumableSource     = (*demuxingSource)(nil)
-	_ live.TrackOmittingSource = (*demuxingSource)(nil)
+	_ live.Source = (*demuxingSource)(nil)
 )
 
 // A rendition is the media of one playlist.
@@ -191,10 +189,15 @@ func (ds *demuxingSource) mainTracks() (all []*bmff.Track) {
 	return all
 }
 
+// Features implements live.Source.
+func (ds *demuxingSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: ds, Missing: ds.Missing, LastProgress: ds.LastProgress}
+}
+
 // Description implements live.Source.
 func (ds *demuxingSource) Description() *sdp.Session { return ds.desc }
 
-// Missing implements live.TrackOmittingSource.
+// Missing is for live.SourceFeatures.
 func (ds *demuxingSource) Missing() string { return ds.missing }
 
 // Follow implements live.ResumableSource.

@@ -104,7 +104,7 @@ func TestFMP4Playlists(t *testing.T) {
 			func(x media.Frame) bool { return x.Track == 1 && x.PTS >= start })].PTS - start
 		after := func(i int) time.Duration {
 			return time.Duration(int32(stats[i].first-stats[i].report)) * time.Second / time.Duration(
-				desc.Tracks[i].Rate)
+				desc.Tracks[i].ClockRate)
 		}
 		if got := after(1) - after(0); (got-want).Abs() > time.Millisecond || after(0).Abs() > time.Millisecond {
 			t.Errorf("%s: video starts after %v and audio %v later, want %v", name, after(0), got, want)

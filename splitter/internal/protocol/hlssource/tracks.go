@@ -71,9 +71,15 @@ func (l *trackList) announce() {
 }
 
 func (l *trackList) announceLocked() {
-	if sink, ok := l.sink.(live.TrackAddingSink); ok && l.newDesc != nil {
+	if sink := l.addingSink(); sink != nil && l.newDesc != nil {
 		sink.SetTracks(l.newDesc)
 	}
+}
+
+// addingSink returns the sink if it takes further tracks, and otherwise nil.
+func (l *trackList) addingSink() live.TrackAddingSink {
+	sink, _ := l.sink.(live.TrackAddingSink)
+	return sink
 }
 
 // An outputTrack is an entry of a trackList. One goroutine writes it.
@@ -86,12 +92,11 @@ type outputTrack struct {
 
 // sink returns where the track's packets go, or nil.
 func (t *outputTrack) sink() live.Sink {
-	_, canAdd := t.list.sink.(live.TrackAddingSink)
 	switch {
 	case t.list.sink == nil:
 	case t.ID >= maxTracks:
 		t.list.warn("the source has more than 32 tracks; the others are left out")
-	case canAdd || t.ID < len(t.list.desc.Media):
+	case t.list.addingSink() != nil || t.ID < len(t.list.desc.Media):
 		return t.list.sink
 	}
 	return nil

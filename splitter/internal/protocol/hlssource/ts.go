@@ -28,16 +28,14 @@ type tsSource struct {
 	program *program
 	first   *downloadedSegment
 	cancel  context.CancelFunc
-	missing string // see live.TrackOmittingSource
+	missing string // see live.SourceFeatures
 
 	offset time.Duration // see span
 	endPTS time.Duration // of the current segment, with the offset
 }
 
 var (
-	_ live.Source              = (*tsSource)(nil)
-	_ live.ResumableSource     = (*tsSource)(nil)
-	_ live.TrackOmittingSource = (*tsSource)(nil)
+	_ live.Source = (*tsSource)(nil)
 )
 
 // Format reads live HLS playlists.
@@ -185,10 +183,15 @@ func newTSSource(
 	}, p.describe()
 }
 
+// Features implements live.Source.
+func (r *tsSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: r, Missing: r.Missing, LastProgress: r.LastProgress, TS: r}
+}
+
 // Description implements live.Source.
 func (r *tsSource) Description() *sdp.Session { return r.program.desc }
 
-// Missing implements live.TrackOmittingSource.
+// Missing is for live.SourceFeatures.
 func (r *tsSource) Missing() string { return r.missing }
 
 // Follow implements live.ResumableSource.

@@ -33,8 +33,8 @@ const (
 // A responseSharer stands before the next mode, and serves the endless responses of HTTP origins from one feed per URL.
 //
 // No URL shows that its response is endless, so the first viewers are proxied, through a responseTap that moves them to
-// the feed. Later viewers join the feed without a request of their own, for as long as it is up. One whose link fails
-// live.Feed.CheckViewer is proxied, and so gets the origin's refusal as it is.
+// the feed. Later viewers join the feed after a check, for as long as it is up. One whose address or link fails that
+// is proxied, and so gets the origin's refusal as it is.
 type responseSharer struct {
 	*server
 	next http.Handler
@@ -60,12 +60,17 @@ func (s *responseSharer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	isPersonal := s.isPersonal(r, key)
 	if f := s.Feeds.Active(key); f != nil && f.State() == live.Up && !isPersonal {
 		shared := sharedResponses.Of(f).Load()
-		if shared != nil && shared.suits(r) && f.CheckViewer(r.Context(), v) == nil {
+		if shared != nil && shared.suits(r) && mayJoin(r.Context(), v, f) {
 			shared.serve(w, r, f)
 			return
 		}
 	}
 	(&responseTap{ResponseWriter: w, sharer: s, req: r, viewer: v, key: key, isPersonal: isPersonal}).serve()
+}
+
+// mayJoin reports whether the origin lets v have the feed.
+func mayJoin(ctx context.Context, v *proxy.Viewer, f *live.Feed) bool {
+	return f.CheckListener(ctx, v.Addr.Addr()) == nil && f.CheckViewer(ctx, v) == nil
 }
 
 // isPersonal reports whether r has a header that asks for a response of the viewer's own, and that no rule declares.
@@ -138,7 +143,7 @@ func (s *responseSharer) hasMovedOn(ctx context.Context, v *proxy.Viewer, key li
 		req.URL.RawQuery = c.Key().OriginQuery()
 		maps.Copy(req.Header, c.Header())
 	}
-	res, err := s.Upstream.RoundTrip(req.WithContext(ctx))
+	res, err := s.Upstream.Fetch(req.WithContext(ctx), proxy.FetchOptions{})
 	if err != nil {
 		return false
 	}

@@ -52,6 +52,11 @@ func openRadio(ctx context.Context, res *fetch.ProbedResponse) (live.Source, err
 	return &icecastSource{s, &icy.ReconnectDeduplicator{}, res.Cancel}, nil
 }
 
+// Features implements live.Source.
+func (r *icecastSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: r}
+}
+
 // Description implements live.Source.
 func (r *icecastSource) Description() *sdp.Session { return r.About }
 

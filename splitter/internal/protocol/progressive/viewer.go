@@ -99,6 +99,13 @@ func streamChunks[P netio.ChainItem[P]](
 	v := netio.ChainViewer[P]{Group: x.group, Write: write, Skip: packager.Skip, Meter: x.meter}
 	if out, ok := x.out.(*httpWriter); ok {
 		v.Conn = &out.stream
+		v.Write = func(p P) error {
+			out.isBehind = p.After() != *new(P)
+			if err := write(p); err != nil || out.isBehind {
+				return err
+			}
+			return out.flush()
+		}
 	}
 	return v.Stream(ctx, first)
 }

@@ -35,6 +35,9 @@ func (s *server) newMP4Writer(w http.ResponseWriter, r *http.Request, f *live.Fe
 		usesNetHTTP: r.ProtoMajor != 1 || r.ProtoMinor == 0, chunks: chunkCaches.Of(f)}, ctx
 }
 
+// maxHeld bounds the chunks that are joined into one write. It is about one turn of an HTTP/2 stream.
+const maxHeld = 60 << 10
+
 // An httpWriter is a continuous HTTP response. It hijacks the connection if it can, because net/http needs three system
 // calls per chunk.
 type httpWriter struct {
@@ -46,6 +49,11 @@ type httpWriter struct {
 	unchunked   bool          // no chunked encoding; the body ends with the connection
 	stopper     proxy.Stopper // resets the connection, which alone shows that an unchunked body is cut off; may be nil
 	chunks      *chunkedEncodingCache
+
+	// Without a hijacked connection, a viewer that is behind gets several chunks in one write. With HTTP/2, each write
+	// waits for a turn of all other streams, so downloads would leave a live stream one frame per round.
+	isBehind bool   // another chunk is ready; flush must follow the last one
+	held     []byte // chunks that have not been sent yet
 
 	conn   net.Conn         // the hijacked connection; nil before
 	closed chan struct{}    // closed when watchClose has returned
@@ -89,6 +97,30 @@ func (o *httpWriter) write(_ context.Context, b []byte) error {
 	if o.conn != nil {
 		return o.stream.Send(o.chunks.encode(b))
 	}
+	if len(o.held)+len(b) > maxHeld {
+		if err := o.flush(); err != nil {
+			return err
+		}
+	}
+	if len(o.held) > 0 || (o.isBehind && len(b) < maxHeld) {
+		o.held = append(o.held, b...)
+		return nil
+	}
+	return o.send(b)
+}
+
+// flush sends the chunks that write has held back.
+func (o *httpWriter) flush() error {
+	if len(o.held) == 0 {
+		return nil
+	}
+	b := o.held
+	o.held = nil
+	return o.send(b)
+}
+
+// send writes b through the ResponseWriter.
+func (o *httpWriter) send(b []byte) error {
 	o.rc.SetWriteDeadline(time.Now().Add(o.lag)) //nolint:errcheck // unsupported for in-process requests
 	defer o.rc.SetWriteDeadline(time.Time{})     //nolint:errcheck // HTTP/2 would reset the stream during an outage
 	if _, err := o.w.Write(b); err != nil {

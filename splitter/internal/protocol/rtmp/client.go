@@ -12,6 +12,7 @@ import (
 	"github.com/bluenviron/gortmplib/pkg/handshake"
 
 	"weir/proxy"
+	"weir/proxy/sys/tcp"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 )
@@ -37,17 +38,12 @@ type client struct {
 type borrowedConn struct{ net.Conn }
 
 // TCP returns the socket for batched reads, or nil.
-func (c borrowedConn) TCP() *net.TCPConn {
-	if socket, ok := c.Conn.(interface{ TCP() *net.TCPConn }); ok {
-		return socket.TCP()
-	}
-	return nil
-}
+func (c borrowedConn) TCP() *net.TCPConn { return tcp.SocketOf(c.Conn) }
 
 // Close only tells the server that nothing more will come.
 func (c borrowedConn) Close() error {
-	if tcp, ok := c.Conn.(interface{ CloseWrite() error }); ok {
-		return tcp.CloseWrite()
+	if err := tcp.CloseWrite(c.Conn); !errors.Is(err, errors.ErrUnsupported) {
+		return err
 	}
 	return nil
 }

@@ -41,6 +41,7 @@ const (
 	eventStreamBegin     = 0
 	eventStreamEOF       = 1
 	eventSetBufferLength = 3
+	eventStreamRecorded  = 4
 	eventPing            = 6
 	eventPong            = 7
 )

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/bluenviron/gortmplib/pkg/amf0"
+
 	"weir/proxy/sys/poison"
 	"weir/proxy/sys/tcp"
 	"weir/splitter/internal/format/flv"
@@ -22,6 +24,8 @@ type mediaReader struct {
 	onCommand func(command) error
 	// endsAtEOF makes the event Stream EOF end the stream. It is all that nginx-rtmp sends when the encoder leaves.
 	endsAtEOF bool
+	// isRecorded is set by the event Stream Is Recorded.
+	isRecorded bool
 
 	pending []message // the rest of an aggregate message
 
@@ -57,6 +61,9 @@ func (r *mediaReader) ReadTag() (m message, err error) {
 	case typeAggregate:
 		r.pending = splitAggregate(m)
 	case typeUserControl:
+		if bytes.HasPrefix(m.Body, []byte{0, eventStreamRecorded}) {
+			r.isRecorded = true
+		}
 		if r.endsAtEOF && bytes.HasPrefix(m.Body, []byte{0, eventStreamEOF}) {
 			err = errUnpublished
 		}
@@ -66,6 +73,9 @@ func (r *mediaReader) ReadTag() (m message, err error) {
 
 // awaitStream returns once the next tag is media or metadata. Statuses prove nothing: nginx-rtmp and SRS send
 // NetStream.Play.Start for any name.
+//
+// A file has both the event Stream Is Recorded and a duration. Neither is proof alone: some servers send that event for
+// every stream, and an encoder may announce the duration of its input.
 func (r *mediaReader) awaitStream() error {
 	for {
 		m, err := r.ReadTag()
@@ -73,11 +83,25 @@ func (r *mediaReader) awaitStream() error {
 			return err
 		}
 		isMetadata := m.Type == flv.Data && bytes.Contains(m.Body, []byte("onMetaData"))
+		if isMetadata && r.isRecorded && durationOf(m.Body) > 0 {
+			return errFile
+		}
 		if isMetadata || m.Type == flv.Audio || m.Type == flv.Video {
 			r.pending = slices.Insert(r.pending, 0, m)
 			return nil
 		}
 	}
+}
+
+// durationOf returns the duration in onMetaData, in seconds.
+func durationOf(metadata []byte) (seconds float64) {
+	values := flv.DecodeAMF(metadata)
+	for _, fields := range []amf0.Object{arg[amf0.Object](values, 1), amf0.Object(arg[amf0.ECMAArray](values, 1))} {
+		if seconds, ok := fields.GetFloat64("duration"); ok {
+			return seconds
+		}
+	}
+	return 0
 }
 
 func (r *mediaReader) next() (m message, err error) {

@@ -17,6 +17,9 @@ var errUnpublished = &live.SourceError{
 	Reason: proxy.OriginDown, IsStreamOnly: true, Err: errors.New("the stream has ended at the origin"),
 }
 
+// errFile refuses a file, which a shared pull would loop, and which later viewers would join in the middle.
+var errFile = notFound(errors.New("the origin plays a file, and VOD over RTMP is not supported; serve it with -vod"))
+
 // openAtOrigin is Open for an -origin, which is healthy even if it lacks the stream. Few servers say that they do:
 // nginx-rtmp and SRS stay silent, MediaMTX disconnects, and an SRS cluster redirects.
 func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
@@ -39,6 +42,9 @@ func openAtOrigin(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) 
 	err = tags.awaitStream()
 	if !stop() {
 		return nil, notFound(live.ErrNotSent)
+	}
+	if errors.Is(err, errFile) && o.Log != nil { // the search for another origin keeps only the verdict
+		o.Log.Warn(errFile.Error())
 	}
 	if err != nil {
 		s.Close()

@@ -7,6 +7,7 @@ import (
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
 )
@@ -59,4 +60,20 @@ func TestAnswersOfOriginsWithoutTheStream(t *testing.T) {
 			d.readCommand() //nolint:errcheck // until the client leaves
 		})
 	}
+}
+
+func TestFileAtOriginIsRefused(t *testing.T) {
+	f := func(want error, event byte, duration float64) {
+		t.Helper()
+		r := mediaReader{pending: []message{
+			{Type: typeUserControl, Body: []byte{0, event, 0, 0, 0, 1}},
+			{Type: flv.Data, Body: flv.EncodeAMF("onMetaData", object("duration", duration))},
+		}}
+		if err := r.awaitStream(); !errors.Is(err, want) {
+			t.Errorf("event %d and a duration of %v s: %v, want %v", event, duration, err, want)
+		}
+	}
+	f(errFile, eventStreamRecorded, 3)
+	f(nil, eventStreamRecorded, 0)
+	f(nil, eventStreamBegin, 3)
 }

@@ -95,8 +95,8 @@ func (t *pushTarget) trust(file string) error {
 // String implements push.Target. It leaves out the whole path, since the key may be anywhere in it.
 func (t *pushTarget) String() string { return t.url.Scheme + "://" + t.url.Host }
 
-// Secret implements push.SecretTarget.
-func (t *pushTarget) Secret() string { return t.url.RequestURI() }
+// Secret implements push.Target.
+func (t *pushTarget) Secret() (string, bool) { return t.url.RequestURI(), true }
 
 // Send implements push.Target.
 func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {

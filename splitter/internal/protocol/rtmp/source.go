@@ -21,8 +21,6 @@ type source struct {
 	abort  func() // makes reading fail
 }
 
-var _ live.TrackOmittingSource = (*source)(nil)
-
 // expect sets the tracks that viewers already have, and where a track that is left out is reported. log may be nil.
 func (s *source) expect(tracks live.ExpectedTracks, log *zap.Logger, warn func(text string)) {
 	d := &s.stream.Demuxer
@@ -96,10 +94,15 @@ func cause(ctx context.Context, err error) error {
 	return err
 }
 
+// Features implements live.Source.
+func (s *source) Features() live.SourceFeatures {
+	return live.SourceFeatures{Resumable: s, Missing: s.Missing}
+}
+
 // Description implements live.Source.
 func (s *source) Description() *sdp.Session { return s.stream.Description() }
 
-// Missing implements live.TrackOmittingSource.
+// Missing is for live.SourceFeatures.
 func (s *source) Missing() string { return s.stream.Missing() }
 
 // Follow implements live.ResumableSource.

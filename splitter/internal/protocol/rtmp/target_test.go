@@ -13,18 +13,15 @@ import (
 	"weir/splitter/internal/live/livetest"
 )
 
-// virtualHosts is an upstream of RTMP origins with -origin.host preserve.
-type virtualHosts struct {
-	proxy.Upstream
-	proxy.NoOrigins
-}
+// virtualHosts are RTMP origins with -origin.host preserve.
+type virtualHosts struct{ proxy.NoOrigins }
 
 func (virtualHosts) KeepsHost() bool                                { return true }
 func (virtualHosts) PullsOverRTMP(string) bool                      { return true }
 func (virtualHosts) OverlapOf(*http.Request, string) search.Overlap { return search.NoOverlap }
 
 func TestOriginGetsTheRequestThatRulesHaveJudged(t *testing.T) {
-	feeds := livetest.NewRegistry(t, live.RegistryConfig{Upstream: virtualHosts{}}, nil)
+	feeds := livetest.NewRegistry(t, live.RegistryConfig{Origins: virtualHosts{}}, nil)
 	base := ""
 	// want is the path that the rules see, and the tcUrl and the stream name that the origin gets.
 	f := func(app, name, tcURL, want string) {

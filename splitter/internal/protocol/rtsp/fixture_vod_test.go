@@ -60,7 +60,7 @@ var oneMinuteMP4 = splittertest.FragmentedMP4(60)
 func newVODFixture(t *testing.T, mode string, channels ...string) *vodFixture {
 	t.Helper()
 	return newVODFixtureWith(t, vod.Options{
-		Titles: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels,
+		Mounts: []string{"/film=http://origin/film.mp4" + mode}, Channels: channels,
 	})
 }
 
@@ -212,7 +212,7 @@ func newRecordingFixture(t *testing.T, mode string) (edge, origin *vodFixture) {
 	t.Helper()
 	origin = newVODFixture(t, "")
 	edge = &vodFixture{streams: &proxytest.Upstream{DialFunc: origin.dialer(t)}}
-	library, err := vod.New(vod.Options{Titles: []string{"/film=rtsp:///film" + mode}}, edge.streams,
+	library, err := vod.New(vod.Options{Mounts: []string{"/film=rtsp:///film" + mode}}, edge.streams,
 		proxytest.Logger(t))
 	proxytest.Must(t, err)
 	edge.Server = startTestServer(t, testOptions{VOD: library})

@@ -49,18 +49,18 @@ var errFeedEnded = errors.New("the stream ended")
 
 var errNoGroup = errors.New("no free address in -splitter.multicast; configure a larger range")
 
-// Casts implements rtsp.MulticastSource.
+// Casts implements rtsp.Stream.
 func (f *liveStream) Casts() bool { return f.s.groups.isEnabled }
 
-// Cast implements rtsp.MulticastSource.
-func (f *liveStream) Cast(context.Context) (rtsp.MulticastStream, error) { return f, nil }
+// Cast implements rtsp.Stream.
+func (f *liveStream) Cast(context.Context) (rtsp.Stream, error) { return f, nil }
 
-// Casts implements rtsp.MulticastSource. Only near-VOD assets can be multicast, and such a viewer stays on one channel
+// Casts implements rtsp.Stream. Only near-VOD assets can be multicast, and such a viewer stays on one channel
 // from SETUP on.
 func (f *vodStream) Casts() bool { return f.Near && f.s.groups.isEnabled }
 
-// Cast implements rtsp.MulticastSource. It returns the channel that is closest to the start of the asset.
-func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
+// Cast implements rtsp.Stream. It returns the channel that is closest to the start of the asset.
+func (f *vodStream) Cast(ctx context.Context) (rtsp.Stream, error) {
 	on, err := f.s.cfg.Feeds.Open(ctx, live.StreamKey{Path: f.Join(0, time.Now()).Path()})
 	if err != nil {
 		return nil, err
@@ -68,7 +68,10 @@ func (f *vodStream) Cast(ctx context.Context) (rtsp.MulticastStream, error) {
 	return f.s.streams.Of(on), nil
 }
 
-// Group implements rtsp.MulticastStream.
+// Group implements rtsp.Stream. Only the channel that Cast returns has groups.
+func (*vodStream) Group(int) (*rtsp.MulticastGroup, error) { return nil, errors.ErrUnsupported }
+
+// Group implements rtsp.Stream.
 func (f *liveStream) Group(track int) (*rtsp.MulticastGroup, error) {
 	g, warning, err := f.group.describe(track)
 	if warning != nil {

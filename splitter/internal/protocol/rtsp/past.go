@@ -70,7 +70,7 @@ func (s *Server) newPastStream(source replay.RTPSource) *vodStream {
 	if source.Range.IsOpen() {
 		length = rtsp.Endless
 	}
-	p := &vod.Presentation{Reel: playout.NewRecording(source.Session, length, &source, true), Path: source.Stream}
+	p := &vod.Presentation{RTPAsset: playout.NewRecording(source.Session, length, &source, true), Path: source.Stream}
 	p.Log = s.cfg.Log
 	return &vodStream{Presentation: p, s: s, counters: s.cfg.Feeds.Counters(p.Path), past: &source}
 }
@@ -107,7 +107,7 @@ func (v *vodSession) preparePast(req *wire.Request, until time.Time) (to time.Du
 	return min(f.Lasts, f.past.Until.Sub(f.past.Range.Start))
 }
 
-// Seeks implements rtsp.Seeker.
+// Seeks implements rtsp.Player.
 func (s *liveSession) Seeks(req *wire.Request) bool {
 	start, end, isClock := rtsp.ParseClockRange(req.Header.Get("Range"))
 	if !isClock || s.IsPeer() {

@@ -18,6 +18,7 @@ import (
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/timeshift"
 	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/splittertest"
 )
 
@@ -26,7 +27,7 @@ import (
 type pastFixture struct {
 	vodFixture
 	t         *testing.T
-	film      *asset.Asset
+	film      *index.Asset
 	recording *timeshift.Recording
 	zero      time.Time // of the film's first frame
 }

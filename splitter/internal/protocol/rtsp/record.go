@@ -252,6 +252,9 @@ func (c *recordConn) record() (err error) {
 	return nil
 }
 
+// Features implements live.Source.
+func (*recordConn) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
 // Description implements live.Source.
 func (c *recordConn) Description() *sdp.Session { return c.sdp }
 

@@ -1,6 +1,6 @@
 // Package rtsp pulls streams from RTSP servers, accepts publishers, and serves live feeds and VOD assets to RTSP
-// clients over TCP, UDP and multicast. Package proxy/protocol/rtsp handles the requests and sessions of viewers; this package
-// moves their media.
+// clients over TCP, UDP and multicast. Package proxy/protocol/rtsp handles the requests and sessions of viewers; this
+// package moves their media.
 //
 // Lock order: udpTarget.mu, connWriter.mu, liveSession.mu; and multicastGroup.mu, multicastAddrAllocator.mu. All come
 // before the locks of packages live and flow. connWriter.mu and udpTarget.mu are held across non-blocking writes and

@@ -29,14 +29,13 @@ import (
 const (
 	// startHeader, with the value flow.StartEdge, requests a start at the live edge instead of at the GOP cache.
 	startHeader = "Weir-Start"
-	// queryHeader, in a response to DESCRIBE, confirms which URL query the stream belongs to. Older edges omit it, and
-	// serve one stream for all queries.
+	// queryHeader, in a response to DESCRIBE, confirms which URL query the stream belongs to.
 	queryHeader = "Weir-Query"
-	// connectHeader also confirms the live.Connect in that query, which older releases pass on as a mere query.
+	// connectHeader also confirms the live.Connect in that query. Only 9a18b80e checks it.
 	connectHeader = "Weir-Connect"
 	// loopPhrase is the reason phrase of proxy.Loop, for which RTSP has no status code.
 	loopPhrase = "Loop Detected"
-	// relayHeader, in a response to DESCRIBE, names the edge from which this one has the stream. Older edges send "1".
+	// relayHeader, in a response to DESCRIBE, names the edge from which this one has the stream.
 	relayHeader = "Weir-Relay"
 	// burstsHeader, in a response to DESCRIBE, says that the edge waits out long pauses of its source.
 	burstsHeader = "Weir-Bursts"
@@ -47,8 +46,8 @@ const (
 )
 
 var (
-	errOldPeer = errors.New("the edge does not distinguish streams by query")
-	errRelayed = errors.New("the edge has the stream from another edge")
+	errRelayed    = errors.New("the edge has the stream from another edge")
+	errOtherQuery = errors.New("the edge ignores other query parameters than this one")
 )
 
 // A pullSource pulls a stream from an RTSP server.
@@ -69,12 +68,6 @@ type pullSource struct {
 	stop     context.CancelCauseFunc
 	teardown sync.Once
 }
-
-var (
-	_ live.HandshakeSource  = (*pullSource)(nil)
-	_ live.HijackableSource = (*pullSource)(nil)
-	_ live.ProbingSource    = (*pullSource)(nil)
-)
 
 // Open implements live.OpenSourceFunc. It sends DESCRIBE.
 func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.Source, error) {
@@ -101,9 +94,9 @@ func Open(ctx context.Context, l *proxy.Link, o live.OpenSourceOptions) (live.So
 	if err != nil {
 		return nil, classify(err)
 	}
-	if s.isPeer() && !s.isConfirmed(o.Query) {
+	if s.isPeer() && o.Query != "" && s.client.Header().Get(queryHeader) != o.Query {
 		s.Close()
-		return nil, &live.SourceError{Reason: proxy.PeerChain, IsStreamOnly: true, Err: errOldPeer}
+		return nil, &live.SourceError{Reason: proxy.PeerChain, IsStreamOnly: true, Err: errOtherQuery}
 	}
 	if s.isPeer() && o.RefuseRelay && s.client.Header().Get(relayHeader) != "" {
 		s.Close()
@@ -127,18 +120,6 @@ func (s *pullSource) isPeer() bool { return s.link.Mark != "" }
 
 func (s *pullSource) mayBurst() bool { return s.isPeer() && s.client.Header().Get(burstsHeader) != "" }
 
-// isConfirmed reports whether a peer has described the stream with the given query.
-func (s *pullSource) isConfirmed(query string) bool {
-	h := s.client.Header()
-	if (live.StreamKey{Query: query}).HasConnect() && h.Get(connectHeader) == "" {
-		return false
-	}
-	if (live.StreamKey{Query: query}).HasCredential() && h.Get(live.CredentialHeader) == "" {
-		return false
-	}
-	return query == "" || h.Get(queryHeader) == query
-}
-
 // header returns the request headers that identify this edge to a peer edge. After a reconnect, they also ask the peer
 // to skip its GOP cache, which this edge's viewers have already seen. An origin gets those of the credential.
 func (s *pullSource) header(method string) (h wire.Header) {
@@ -155,7 +136,11 @@ func (s *pullSource) header(method string) (h wire.Header) {
 	if method == "PLAY" && (s.opt.IsReconnect || s.relaysLostOrigin()) {
 		h.Add(startHeader, flow.StartEdge)
 	}
-	if method == "DESCRIBE" && (live.StreamKey{Query: s.opt.Query}).HasCredential() {
+	if method == "DESCRIBE" && s.opt.IsExclusive {
+		h.Add(live.ExclusiveHeader, "1")
+	}
+	sendsCredential := s.opt.IsCheck || live.StreamKey{Query: s.opt.Query}.HasCredential()
+	if method == "DESCRIBE" && sendsCredential {
 		h.Add(live.CredentialHeader, s.opt.Credential.Encode())
 	}
 	return h
@@ -167,10 +152,15 @@ func (s *pullSource) relaysLostOrigin() bool {
 	return s.opt.LostOrigin != "" && s.client.Header().Get(relayHeader) == url.PathEscape(s.opt.LostOrigin)
 }
 
+// Features implements live.Source.
+func (s *pullSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Handshake: s, Probing: s, Hijack: s.Hijack}
+}
+
 // Description implements live.Source.
 func (s *pullSource) Description() *sdp.Session { return s.client.SDP() }
 
-// Hijack implements live.HijackableSource.
+// Hijack is for live.SourceFeatures.
 func (s *pullSource) Hijack() *proxy.DescribeResult {
 	conn, res, cseq := s.client.Hijack()
 	if conn == nil {

@@ -22,13 +22,11 @@ import (
 type streamResolver struct{ s *Server }
 
 var (
-	_ rtsp.Backend         = streamResolver{}
-	_ rtsp.MulticastSource = (*liveStream)(nil)
-	_ rtsp.MulticastStream = (*liveStream)(nil)
-	_ rtsp.MulticastSource = (*vodStream)(nil)
-	_ rtsp.Player          = (*liveSession)(nil)
-	_ rtsp.Seeker          = (*liveSession)(nil)
-	_ rtsp.ResponseWriter  = (*connWriter)(nil)
+	_ rtsp.Backend        = streamResolver{}
+	_ rtsp.Stream         = (*liveStream)(nil)
+	_ rtsp.Stream         = (*vodStream)(nil)
+	_ rtsp.Player         = (*liveSession)(nil)
+	_ rtsp.ResponseWriter = (*connWriter)(nil)
 )
 
 // Describe implements rtsp.Backend. Recordings outside the VOD library are left to the next mode.

@@ -92,6 +92,9 @@ func (f *vodStream) SSRC(track int) uint32 {
 // Datagrams implements rtsp.Stream.
 func (f *vodStream) Datagrams() bool { return true }
 
+// AddOptionsHeader implements rtsp.Stream. An asset does not change.
+func (*vodStream) AddOptionsHeader(*proxy.Viewer, *wire.Header) {}
+
 // A vodSessionSet holds the VOD sessions of a server.
 type vodSessionSet struct {
 	mu       sync.Mutex

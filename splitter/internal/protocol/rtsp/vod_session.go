@@ -137,6 +137,9 @@ func (v *vodSession) ignoresRange() bool {
 // Pause implements rtsp.Player.
 func (v *vodSession) Pause() { v.halt(statePaused, false) }
 
+// Seeks implements rtsp.Player. An asset has no present; its Range header counts as a seek anyway.
+func (*vodSession) Seeks(*wire.Request) bool { return false }
+
 // End implements rtsp.Player.
 func (v *vodSession) End(reason string) {
 	v.halt(stateEnded, false)

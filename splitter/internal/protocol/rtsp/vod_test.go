@@ -111,7 +111,7 @@ func TestVODAssetIsReadOnce(t *testing.T) {
 // when they leave.
 func TestVODMemoryLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newVODFixtureWith(t, vod.Options{Titles: []string{"/film=http://origin/film.mp4"}, Memory: 1})
+		c := newVODFixtureWith(t, vod.Options{Mounts: []string{"/film=http://origin/film.mp4"}, Memory: 1})
 		one, other := c.newPlayer(t, ""), c.newPlayer(t, "")
 		one.play("npt=10-")
 		one.watch(200 * time.Millisecond)

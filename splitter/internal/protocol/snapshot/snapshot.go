@@ -42,7 +42,6 @@ const (
 type Config struct {
 	Feeds   *live.Registry
 	Router  *web.Router
-	Admin   *http.ServeMux
 	Decoder *ffmpeg.Decoder // makes JPEGs
 	VOD     *vod.Library    // may be nil
 	Log     *zap.Logger
@@ -56,15 +55,13 @@ type server struct {
 // lastSnapshots maps the suffixes that start no pull to those of the same format.
 var lastSnapshots = map[string]string{"/" + web.LastJPEGName: jpegName, "/" + web.LastMP4Name: mp4Name}
 
-// Register adds the routes of the previews, and GET /picture/PATH of the admin API. run keeps the thumbnails of the
-// sources until its context is done.
+// Register adds the routes of the previews. run keeps the thumbnails of the sources until its context is done.
 func Register(cfg Config) (run func(context.Context)) {
 	s := server{cfg, newJPEGDecoder(cfg.Decoder, cfg.Log)}
 	cfg.Feeds.States.Alerts.Add(s.jpeg.alerts)
 	for _, name := range slices.AppendSeq([]string{jpegName, mp4Name, titleName, hintsName}, maps.Keys(lastSnapshots)) {
 		cfg.Router.Handle(web.Route{Kind: proxy.RoutePreview, Suffix: name, Serve: s.serve})
 	}
-	cfg.Admin.HandleFunc("GET /picture/{path...}", s.serveAdmin)
 	return s.keepThumbnails
 }
 
@@ -301,24 +298,6 @@ func (s server) refuse(w http.ResponseWriter, err error) {
 	default:
 		s.Router.Refuse(w, &proxy.Refusal{Reason: proxy.BadMedia, Detail: "cannot decode the keyframe", Err: err})
 	}
-}
-
-func (s server) serveAdmin(w http.ResponseWriter, r *http.Request) {
-	f := s.Feeds.Active(live.StreamKey{Path: "/" + r.PathValue("path"), Query: r.URL.RawQuery})
-	if f == nil {
-		http.Error(w, "no such stream is running", http.StatusNotFound)
-		return
-	}
-	f.WaitElementary(r.Context())
-	ctx, cancel := context.WithTimeout(r.Context(), live.KeyframeTimeout)
-	defer cancel()
-	b, err := caches.Of(f).get(ctx, ctx, nil)
-	if err != nil {
-		http.Error(w, err.Error(), http.StatusNotFound)
-		return
-	}
-	w.Header().Set("Content-Type", "video/mp4")
-	w.Write(b) //nolint:errcheck // the client has left
 }
 
 // snapshotTTL is how long a keyframe is served before the feed is checked for a newer one.

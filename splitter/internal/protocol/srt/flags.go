@@ -83,6 +83,17 @@ func (l *passphraseList) Set(s string) error {
 
 // PlaybackURL returns the URL that plays a stream from the listener at host.
 func PlaybackURL(host string, k stream.Key) string {
+	if strings.ContainsAny(k.Path, "%?:+") {
+		// Only some clients decode the stream ID of a URL, which changes the meaning of these characters. If the whole
+		// ID is escaped, parseStreamID sees whether the client has decoded it.
+		id := strings.TrimSuffix("read:"+escapeAll(k.Path[1:])+":"+k.Query, ":")
+		return "srt://" + host + "?streamid=" + escapeAll(id)
+	}
 	id := strings.TrimSuffix("read:"+(&url.URL{Path: k.Path[1:]}).EscapedPath()+":"+k.Query, ":")
 	return "srt://" + host + "?streamid=" + strings.ReplaceAll(id, "&", "%26")
+}
+
+// escapeAll escapes everything but slashes and the unreserved characters (RFC 3986 §2.3).
+func escapeAll(s string) string {
+	return strings.NewReplacer("+", "%20", "%2F", "/").Replace(url.QueryEscape(s))
 }

@@ -56,8 +56,8 @@ func (all *Connections) AddPush(target push.Target) {
 // String implements push.Target.
 func (t *pushTarget) String() string { return "srt://" + t.url.Addr }
 
-// Secret implements push.SecretTarget.
-func (t *pushTarget) Secret() string { return t.url.StreamID }
+// Secret implements push.Target.
+func (t *pushTarget) Secret() (string, bool) { return t.url.StreamID, true }
 
 // Send implements push.Target.
 func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {

@@ -147,6 +147,11 @@ type connSource struct {
 	conn *srtconn.Conn
 }
 
+// Features implements live.Source.
+func (s *connSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{Buffering: s, TS: s}
+}
+
 // Peek implements tsrtp.TSSource. It does not wait for the latency, which may be longer than ctx allows.
 func (s *connSource) Peek(ctx context.Context, show func([]byte) bool) error {
 	early := fetch.TSSource{Reader: &peeker{ctx: ctx, conn: s.conn}, Name: s.Name, Interrupt: func() {}}

@@ -133,6 +133,9 @@ func (t *pushTarget) warnOfBroadcast(ctx context.Context) {
 	}
 }
 
+// Secret implements push.Target.
+func (*pushTarget) Secret() (string, bool) { return "", false }
+
 // Send implements push.Target.
 func (t *pushTarget) Send(ctx context.Context, f *live.Feed, p *push.Push) error {
 	t.push, t.Path = p, p.Path

@@ -7,6 +7,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/proxy/format/sdp"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/frames"
 )
 
@@ -36,7 +37,7 @@ func (a *captureTimeEstimator) observe(pkt []byte, now time.Time) {
 			frame = a.duration(uint32(ticks))
 			duration += frame
 		})
-		if a.audio.Voice == frames.AAC { // AAC encoders have one frame of lookahead
+		if a.audio.Voice == media.AAC { // AAC encoders have one frame of lookahead
 			duration += frame
 		}
 		began = now.Add(-duration)

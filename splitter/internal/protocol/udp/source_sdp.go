@@ -205,6 +205,9 @@ func (e *trackReceiver) onPacket(b []byte, now time.Time) {
 
 func (s *sdpSource) fail(err error) { proxy.TrySend(s.ended, err) }
 
+// Features implements live.Source.
+func (*sdpSource) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
 // Description implements live.Source.
 func (s *sdpSource) Description() *sdp.Session { return s.desc }
 

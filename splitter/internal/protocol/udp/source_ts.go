@@ -139,6 +139,11 @@ func isNextRTP(b, before []byte) bool {
 		rtp.Seq(b) == rtp.Seq(before)+1
 }
 
+// Features implements live.Source.
+func (d *tsSource) Features() live.SourceFeatures {
+	return live.SourceFeatures{TS: d}
+}
+
 // Description implements live.Source.
 func (d *tsSource) Description() *sdp.Session { return tsrtp.Description() }
 

@@ -146,6 +146,9 @@ func (p *publisher) run(keys *dtlssrtp.Keys) error {
 
 func (p *publisher) close(error) { p.slot.Close() }
 
+// Features implements live.Source.
+func (*publisher) Features() live.SourceFeatures { return live.SourceFeatures{} }
+
 // Description implements live.Source.
 func (p *publisher) Description() *sdp.Session { return p.description }
 

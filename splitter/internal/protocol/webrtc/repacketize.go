@@ -10,8 +10,8 @@ import (
 	pioncodecs "github.com/pion/rtp/codecs"
 
 	"weir/proxy/format/rtp"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 const (
@@ -187,7 +187,7 @@ func (r *repacketizer) declaresBFrames() bool {
 	if !r.hasNALs() {
 		return false
 	}
-	params, err := frames.ParseVideoParams(r.codec, r.sets)
+	params, err := media.ParseVideoParams(r.codec, r.sets)
 	return err == nil && params.HasBFrames()
 }
 

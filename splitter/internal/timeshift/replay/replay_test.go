@@ -22,6 +22,7 @@ import (
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/live/livetest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
@@ -35,7 +36,7 @@ func TestMain(m *testing.M) { proxytest.Main(m) }
 type source []*mp4.Fragment
 
 func newSource(t *testing.T, c *cliptest.Clip) (all source) {
-	p, err := mp4.New(c, c.Media)
+	p, err := muxtest.NewMP4(c, c.Media)
 	proxytest.Must(t, err)
 	f := p.Newest()
 	p.Work(1 << 30)

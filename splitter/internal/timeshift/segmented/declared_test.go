@@ -15,6 +15,7 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/hls/dash"
@@ -156,11 +157,12 @@ func vodManifests(t *testing.T, file []byte) (text string) {
 	path := filepath.Join(t.TempDir(), "a.mp4")
 	proxytest.Must(t, os.WriteFile(path, file, 0o600))
 	proxytest.Must(t, os.Chtimes(path, time.Time{}, time.Now().Add(-time.Hour)))
-	options := vod.Options{Titles: []string{"/vod=file://" + filepath.Dir(path)}}
+	options := vod.Options{Mounts: []string{"/vod=file://" + filepath.Dir(path)}}
 	l, err := vod.New(options, &proxytest.Upstream{}, zap.NewNop())
 	proxytest.Must(t, err)
 	for _, name := range []string{"index.m3u8", "manifest.mpd"} {
-		res, err := l.RoundTrip(httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/vod/a.mp4/"+name, nil))
+		req := httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/vod/a.mp4/"+name, nil)
+		res, err := l.Fetch(req, proxy.FetchOptions{})
 		proxytest.Must(t, err)
 		text += proxytest.ReadAll(t, res.Body)
 		res.Body.Close()

@@ -150,7 +150,8 @@ func (e *edge) shown(name string) float64 {
 	return made.Sub(e.began).Seconds()
 }
 
-// A source sends 25 fps with a keyframe every 2 s, or every gop, to a muxer that is recorded. Each frame holds its time.
+// A source sends 25 fps with a keyframe every 2 s, or every gop, to a muxer that is recorded. Each frame holds its
+// time.
 type source struct {
 	*edge
 	tracks   []media.Track
@@ -253,6 +254,7 @@ func (s *source) send(track int, in, duration time.Duration, data []byte) {
 }
 
 func (s *source) disconnect() {
+	s.muxer.Pause()
 	s.muxer.Seal()
 	<-s.recorded
 }

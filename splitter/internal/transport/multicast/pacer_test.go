@@ -14,10 +14,11 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/mpegts"
 	"weir/splitter/internal/format/mpegts/tsrtp"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/media/backlog"
 )
 
-// A videoSource is an mpegts.PacketReader of H.264 keyframes of a given size.
+// A videoSource is an framestest.PacketReader of H.264 keyframes of a given size.
 type videoSource struct {
 	pkt  [][]byte
 	seq  uint16
@@ -66,7 +67,7 @@ func runPacer(t *testing.T, p *Pacer, seconds int) (all []sentDatagram) {
 	session, err := sdp.Parse([]byte(videoSDP))
 	proxytest.Must(t, err)
 	f := &videoSource{}
-	packager, err := mpegts.New(f, session.Media)
+	packager, err := muxtest.NewTS(f, session.Media)
 	proxytest.Must(t, err)
 	p.Write = func(b []byte) {
 		g := sentDatagram{at: time.Now(), b: append([]byte(nil), b...)}
@@ -173,7 +174,7 @@ func TestPacerSkipsWhenRateIsTooLow(t *testing.T) {
 		session, err := sdp.Parse([]byte(videoSDP))
 		proxytest.Must(t, err)
 		f := &videoSource{size: 6000} // 1.2 Mbit/s
-		packager, err := mpegts.New(f, session.Media)
+		packager, err := muxtest.NewTS(f, session.Media)
 		proxytest.Must(t, err)
 		ctx, cancel := context.WithCancel(t.Context())
 		p := &Pacer{Rate: 600_000, Skip: packager.Skip, Write: func([]byte) {}}

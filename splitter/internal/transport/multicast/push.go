@@ -34,38 +34,7 @@ func SplitPushes(s string) []string {
 	return pathrule.SplitEntries(nextPush.ReplaceAllString(s, " $1"))
 }
 
-// ParsePushes parses a list of PATH=URL#option,option entries, separated by spaces or commas.
-func ParsePushes(s string) (all []PushTarget, err error) {
-	var errs []error
-	to := map[netip.AddrPort]string{}
-	for _, text := range SplitPushes(s) {
-		p, err := parsePush(text)
-		if err == nil && to[p.To] != "" {
-			err = fmt.Errorf("%s is already pushed to this address", to[p.To])
-		}
-		if err != nil {
-			errs = append(errs, fmt.Errorf("%s: %w", text, err))
-		}
-		to[p.To] = p.Path
-		all = append(all, p)
-	}
-	return all, errors.Join(errs...)
-}
-
 var errPush = errors.New("must be PATH=udp://ADDRESS:PORT or PATH=rtp://ADDRESS:PORT")
-
-func parsePush(s string) (p PushTarget, err error) {
-	path, target, ok := strings.Cut(s, "=")
-	target, options, _ := strings.Cut(target, "#")
-	u, uerr := url.Parse(target)
-	path, err = proxy.CleanPath(path)
-	if !ok || uerr != nil || err != nil || path == "/" {
-		return p, errPush
-	}
-	p, err = ParsePushURL(u, options)
-	p.Path = path
-	return p, err
-}
 
 // ParsePushURL returns the target at a URL, without a Path. options is the text after the #.
 func ParsePushURL(u *url.URL, options string) (p PushTarget, err error) {

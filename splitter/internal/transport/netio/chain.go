@@ -10,7 +10,7 @@ import (
 	"weir/splitter/internal/media/flow"
 )
 
-// A ChainItem is one item in the linked list of a packager's output; see package chain.
+// A ChainItem is one item in the linked list of a packager's output; see package backlog.
 type ChainItem[P any] interface {
 	comparable
 	Next(context.Context) P

@@ -19,54 +19,21 @@ import (
 	"weir/splitter/internal/vod/asset/tsfile"
 )
 
-// Types of the index.
-type (
-	Alternate     = index.Alternate
-	Asset         = index.Asset
-	DecoderConfig = index.DecoderConfig
-	File          = index.File
-	FormatError   = index.FormatError
-	MuxedFile     = index.MuxedFile
-	Plan          = index.Plan
-	PlaylistFile  = index.PlaylistFile
-	SampleSink    = index.SampleSink
-	Segment       = index.Segment
-	TrackInfo     = index.TrackInfo
-)
-
-// Constants of the index.
-const (
-	AllTracks    = index.AllTracks
-	TextRevision = index.TextRevision
-	WholeFile    = index.WholeFile
-)
-
-// Variables and functions of the index and of playlists.
-var (
-	ErrNotFound    = index.ErrNotFound
-	StartDate      = index.StartDate
-	AreAligned     = index.AreAligned
-	CheckPlayable  = index.CheckPlayable
-	CommonPlan     = index.CommonPlan
-	DisplayName    = hlsfile.DisplayName
-	ReferencedURIs = hlsfile.ReferencedURIs
-)
-
 // Open indexes a file. An MP4 usually takes two reads: the start of the file, and the moov box or its remainder. For a
 // multivariant playlist, Open returns the first variant.
-func Open(ctx context.Context, f File) (*Asset, error) { return OpenVariant(ctx, f, 0) }
+func Open(ctx context.Context, f index.File) (*index.Asset, error) { return OpenVariant(ctx, f, 0) }
 
 // OpenVariant is like Open, but opens variant n of a multivariant playlist. n must be less than Asset.Variants.
-func OpenVariant(ctx context.Context, f File, n int) (*Asset, error) {
+func OpenVariant(ctx context.Context, f index.File, n int) (*index.Asset, error) {
 	return open(ctx, f, n, nil)
 }
 
 // OpenWithPlan is like Open, but follows a plan. The asset gets a version of its own.
-func OpenWithPlan(ctx context.Context, f File, p *Plan) (*Asset, error) {
+func OpenWithPlan(ctx context.Context, f index.File, p *index.Plan) (*index.Asset, error) {
 	return open(ctx, f, 0, p)
 }
 
-func open(ctx context.Context, f File, n int, p *Plan) (*Asset, error) {
+func open(ctx context.Context, f index.File, n int, p *index.Plan) (*index.Asset, error) {
 	s := index.Source{Ctx: ctx, File: f}
 	head, err := s.Peek(0, 2<<10)
 	if err != nil {
@@ -78,7 +45,7 @@ func open(ctx context.Context, f File, n int, p *Plan) (*Asset, error) {
 	case playlist.IsHLS(head):
 		err = hlsfile.Open(a, &s, n)
 	case n > 0:
-		err = ErrNotFound
+		err = index.ErrNotFound
 	case matroska.HasSignature(head):
 		err = mkvfile.Open(a, &s)
 	case tsfile.HasSignature(s.Data):

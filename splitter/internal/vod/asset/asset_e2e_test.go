@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // diskFile is a File on disk that counts its reads.
@@ -66,7 +67,7 @@ func clipDir(t testing.TB) string {
 }
 
 // muxFile opens a file, and returns the asset and its concatenated segments.
-func muxFile(t testing.TB, path string) (f *Asset, b []byte) {
+func muxFile(t testing.TB, path string) (f *index.Asset, b []byte) {
 	t.Helper()
 	d := openFile(t, path)
 	f, err := Open(t.Context(), d)
@@ -74,7 +75,7 @@ func muxFile(t testing.TB, path string) (f *Asset, b []byte) {
 		t.Fatalf("%s: %v", filepath.Base(path), err)
 	}
 	for n := range f.Segments {
-		s, err := f.MuxSegment(t.Context(), d, n, AllTracks, 0)
+		s, err := f.MuxSegment(t.Context(), d, n, index.AllTracks, 0)
 		if err != nil {
 			t.Fatalf("%s: segment %d: %v", filepath.Base(path), n, err)
 		}
@@ -184,7 +185,7 @@ func TestOpenTakesTwoReads(t *testing.T) {
 	f, err := Open(t.Context(), d)
 	proxytest.Must(t, err)
 	opened := d.reads
-	_, err = f.MuxSegment(t.Context(), d, 300, AllTracks, 0)
+	_, err = f.MuxSegment(t.Context(), d, 300, index.AllTracks, 0)
 	proxytest.Must(t, err)
 	if opened > 2 || d.reads > opened+1 || f.Weight > 3<<20 {
 		t.Errorf("%d reads to open, %d for a segment, %d bytes of index; want 2, 1 and under 3 MiB", opened,
@@ -222,9 +223,9 @@ func TestLoopKeepsDTSIncreasing(t *testing.T) {
 		d := openFile(t, path)
 		f, err := Open(t.Context(), d)
 		proxytest.Must(t, err)
-		last, err := f.MuxSegment(t.Context(), d, len(f.Segments)-1, AllTracks, 7*f.Loop)
+		last, err := f.MuxSegment(t.Context(), d, len(f.Segments)-1, index.AllTracks, 7*f.Loop)
 		proxytest.Must(t, err)
-		next, err := f.MuxSegment(t.Context(), d, 0, AllTracks, 8*f.Loop)
+		next, err := f.MuxSegment(t.Context(), d, 0, index.AllTracks, 8*f.Loop)
 		proxytest.Must(t, err)
 		for i, track := range f.Head.Configs() {
 			at, duration := f.Head.SplitTracks(last)[i].Span()

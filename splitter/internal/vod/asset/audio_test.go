@@ -16,8 +16,8 @@ import (
 	"weir/proxy/proxytest"
 	"weir/proxy/proxytest/cliptest"
 	"weir/splitter/internal/format/bmff"
-	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/format/mpegts"
+	"weir/splitter/internal/format/muxtest"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/vod/asset/index"
@@ -60,7 +60,7 @@ func audibleSeconds(t *testing.T, file []byte) (seconds float64) {
 	return seconds
 }
 
-func vodMP4(t *testing.T, a *Asset, from File) []byte {
+func vodMP4(t *testing.T, a *index.Asset, from index.File) []byte {
 	return slices.Concat(a.Head.Bytes, muxAll(t, a, from))
 }
 
@@ -75,7 +75,7 @@ func demuxLive(t *testing.T, ts []byte) *cliptest.Clip {
 
 // liveMP4 is like live.mp4 for a player that reads only the first init segment.
 func liveMP4(t *testing.T, c *cliptest.Clip) (file []byte) {
-	p, err := mp4.New(c, c.Media)
+	p, err := muxtest.NewMP4(c, c.Media)
 	proxytest.Must(t, err)
 	f := p.Newest()
 	p.Work(1 << 30)
@@ -124,7 +124,7 @@ func TestBroadcastAudio(t *testing.T) {
 // One sample entry cannot describe two AAC sample rates. The rarer one is replaced by silence, with a warning.
 func TestAACSampleRateChange(t *testing.T) {
 	t.Parallel()
-	f := func(name string, from File) {
+	f := func(name string, from index.File) {
 		t.Helper()
 		a, err := Open(t.Context(), from)
 		proxytest.Must(t, err)
@@ -226,7 +226,7 @@ func TestAudioStartsLateInTS(t *testing.T) {
 	const codecs = " -c:v libx264 -preset ultrafast -g 15 -c:a aac "
 	ffmpeg(t, dir, strings.Fields("-f lavfi -i color=s=64x64:r=5:d=20 -itsoffset 9.7 -f lavfi -i sine=r=8000:d=10"+
 		codecs+"-muxrate 4M late.ts"+codecs+"-hls_time 3 -hls_playlist_type vod late.m3u8")...)
-	for name, from := range map[string]File{
+	for name, from := range map[string]index.File{
 		"TS": openFile(t, filepath.Join(dir, "late.ts")), "HLS": newDirFile(filepath.Join(dir, "late.m3u8")),
 	} {
 		a, err := Open(t.Context(), from)

@@ -41,15 +41,15 @@ func (s *dirFile) Range(_ context.Context, from, to int64) ([]byte, error) {
 	return b[min(from, s.size):min(to, s.size)], nil
 }
 
-func (s *dirFile) Beside(uri string) (File, error) {
+func (s *dirFile) Beside(uri string) (index.File, error) {
 	return &dirFile{path: filepath.Join(filepath.Dir(s.path), uri), reads: s.reads}, nil
 }
 
 // muxAll returns the concatenated segments of an asset.
-func muxAll(t testing.TB, a *Asset, from File) (b []byte) {
+func muxAll(t testing.TB, a *index.Asset, from index.File) (b []byte) {
 	t.Helper()
 	for n := range a.Segments {
-		s, err := a.MuxSegment(t.Context(), from, n, AllTracks, 0)
+		s, err := a.MuxSegment(t.Context(), from, n, index.AllTracks, 0)
 		if err != nil {
 			t.Fatalf("segment %d: %v", n, err)
 		}
@@ -73,7 +73,7 @@ func makeHLS(t testing.TB, dir, name, playlist string, args ...string) string {
 }
 
 // checkPackets checks that an asset's segments contain the wanted packets, with a PTS error of at most within seconds.
-func checkPackets(t testing.TB, asset *Asset, from File, want map[string][]probedPacket, within float64) {
+func checkPackets(t testing.TB, asset *index.Asset, from index.File, want map[string][]probedPacket, within float64) {
 	t.Helper()
 	cut := filepath.Join(t.TempDir(), "cut.mp4")
 	proxytest.Must(t, os.WriteFile(cut, append(bytes.Clone(asset.Head.Bytes), muxAll(t, asset, from)...), 0o600))
@@ -248,9 +248,9 @@ func TestMalformedHLS(t *testing.T) {
 		from := newDirFile(at)
 		asset, err := Open(t.Context(), from)
 		for n := 0; err == nil && n < len(asset.Segments); n++ {
-			_, err = asset.MuxSegment(t.Context(), from, n, AllTracks, 0)
+			_, err = asset.MuxSegment(t.Context(), from, n, index.AllTracks, 0)
 		}
-		var formatErr FormatError
+		var formatErr index.FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}

@@ -24,7 +24,7 @@ func TestMalformedMP4(t *testing.T) {
 	f := func(name string, file []byte, want string) {
 		t.Helper()
 		_, err := Open(t.Context(), memoryFile(file))
-		var formatErr FormatError
+		var formatErr index.FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}

@@ -35,7 +35,7 @@ func FuzzOpen(f *testing.F) {
 			return
 		}
 		for n := range min(len(asset.Segments), 20) {
-			asset.MuxSegment(t.Context(), memoryFile(file), n, AllTracks, 0) //nolint:errcheck // errors are expected
+			asset.MuxSegment(t.Context(), memoryFile(file), n, index.AllTracks, 0) //nolint:errcheck // errors are expected
 		}
 	})
 }
@@ -71,7 +71,7 @@ func TestUnindexedFragmentsAreRefusedEarly(t *testing.T) {
 	w := &sparseFragments{head: b[:moof], fragment: b[moof:], stride: 20 << 20, count: 1000}
 	binary.BigEndian.PutUint32(b[mdat:], uint32(w.stride)-uint32(mdat-moof))
 	_, err := Open(t.Context(), w)
-	if formatErr := FormatError(""); !errors.As(err, &formatErr) || !strings.Contains(err.Error(), "no index") ||
+	if formatErr := index.FormatError(""); !errors.As(err, &formatErr) || !strings.Contains(err.Error(), "no index") ||
 		w.reads > 15 {
 		t.Errorf("%v after %d reads, want a FormatError after 15 at most", err, w.reads)
 	}
@@ -86,7 +86,7 @@ func TestSegmentSampleLimit(t *testing.T) {
 	moof := makeBox("moof", makeBox("traf", append(makeBox("tfhd", []byte{0, 0, 0, 0, 0, 0, 0, 1}),
 		bytes.Repeat(trun, index.MaxSegmentSamples/1024+1)...)))
 	copy(file[bytes.Index(file, []byte("moof"))-4:], moof)
-	_, err = a.MuxSegment(t.Context(), memoryFile(file), 0, AllTracks, 0)
+	_, err = a.MuxSegment(t.Context(), memoryFile(file), 0, index.AllTracks, 0)
 	if !strings.Contains(fmt.Sprint(err), "too many samples") {
 		t.Errorf("got %v", err)
 	}

@@ -28,7 +28,7 @@ func makeMatroska(t testing.TB, dir, args string) []byte {
 	return readFile(t, ffmpeg(t, dir, strings.Fields(args+" -f matroska out.mkv")...))
 }
 
-func openBytes(t testing.TB, f File) *Asset {
+func openBytes(t testing.TB, f index.File) *index.Asset {
 	t.Helper()
 	a, err := Open(t.Context(), f)
 	proxytest.Must(t, err)
@@ -63,7 +63,7 @@ func (c *timelineCheck) Add(_ []byte, ticks, ptsOffset int, isKey bool) {
 }
 
 // checkMatroska compares the segments of a file with its first video and audio as ffprobe reads them.
-func checkMatroska(t *testing.T, file []byte) *Asset {
+func checkMatroska(t *testing.T, file []byte) *index.Asset {
 	t.Helper()
 	a, c := openBytes(t, memoryFile(file)), timelineCheck{t: t, durations: map[int]int{}}
 	for n := range a.Segments {
@@ -156,7 +156,7 @@ func (f *countingFile) Range(ctx context.Context, from, to int64) ([]byte, error
 const testSRT = "1\n00:00:01,000 --> 00:00:02,000\nfirst\n\n2\n00:00:03,000 --> 00:00:17,000\n<i>long</i>\n\n"
 
 // cueTexts returns the subtitles of segment n, with their start relative to that of the asset.
-func cueTexts(t *testing.T, a *Asset, f File, x *Alternate, n int) (text string) {
+func cueTexts(t *testing.T, a *index.Asset, f index.File, x *index.Alternate, n int) (text string) {
 	t.Helper()
 	cues, err := x.Cues(t.Context(), f, n)
 	proxytest.Must(t, err)
@@ -179,7 +179,7 @@ func TestLargeMatroska(t *testing.T) {
 		counter := &countingFile{memoryFile: file}
 		a := openBytes(t, counter)
 		opened, n := counter.bytes, len(a.Segments)*2/3
-		segment, err := a.MuxSegment(t.Context(), counter, n, AllTracks, 0)
+		segment, err := a.MuxSegment(t.Context(), counter, n, index.AllTracks, 0)
 		proxytest.Must(t, err)
 		t.Logf("%s: of %d bytes, opening reads %d, and a seek %d", name, len(file), opened, counter.bytes-opened)
 		if opened > maxOpen || counter.bytes-opened > maxSeek || a.Duration().Round(time.Second) != 100*time.Second {
@@ -187,7 +187,7 @@ func TestLargeMatroska(t *testing.T) {
 		}
 
 		got := readSamples(t, name, file)
-		inOrder, err := got.asset.MuxSegment(t.Context(), counter, n, AllTracks, 0)
+		inOrder, err := got.asset.MuxSegment(t.Context(), counter, n, index.AllTracks, 0)
 		if err != nil || !bytes.Equal(inOrder, segment) || got.asset.Version != a.Version {
 			t.Errorf("%s: the segment depends on what was read before it: %v", name, err)
 		}
@@ -232,7 +232,7 @@ func TestMatroskaWithLongGOP(t *testing.T) {
 
 // muxedFile is a MuxedFile that has one segment.
 type muxedFile struct {
-	File
+	index.File
 	segment []byte
 }
 
@@ -303,7 +303,7 @@ func TestMatroskaPicture(t *testing.T) {
 		t.Errorf("the format is %+v, and the init segment %q", a.Video, a.Head.Bytes)
 	}
 	_, err := Open(t.Context(), memoryFile(makeMatroska(t, dir, "-f lavfi -i testsrc2=s=64x64:d=0.1 -c:v libvpx")))
-	if err != FormatError("no video or audio track can be played; the VP8 video is not supported") { //nolint:errorlint
+	if err != index.FormatError("no video or audio track can be played; the VP8 video is not supported") {
 		t.Errorf("VP8: %v", err)
 	}
 }
@@ -343,7 +343,7 @@ func readEverything(t *testing.T, file memoryFile) {
 		return
 	}
 	for n := range min(len(a.Segments), 6) {
-		a.MuxSegmentParts(t.Context(), file, n, AllTracks, 0) //nolint:errcheck // errors are expected
+		a.MuxSegmentParts(t.Context(), file, n, index.AllTracks, 0) //nolint:errcheck // errors are expected
 		for i := range a.Alternates {
 			if x := &a.Alternates[i]; x.Kind == media.Text {
 				x.Cues(t.Context(), file, n) //nolint:errcheck // likewise

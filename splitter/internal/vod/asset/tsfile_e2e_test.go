@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/splittertest"
 )
 
@@ -54,7 +55,7 @@ func TestMalformedTS(t *testing.T) {
 	f := func(name string, file []byte, want string) {
 		t.Helper()
 		_, err := Open(t.Context(), memoryFile(file))
-		var formatErr FormatError
+		var formatErr index.FormatError
 		if !errors.As(err, &formatErr) || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want a FormatError with %q", name, err, want)
 		}

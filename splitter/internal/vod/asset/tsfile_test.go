@@ -12,10 +12,11 @@ import (
 	"time"
 
 	"weir/proxy/proxytest"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/splittertest"
 )
 
-// frameNumbers is a SampleSink that records the numbers of vodtest frames.
+// frameNumbers is a SampleSink that records the numbers of splittertest frames.
 type frameNumbers struct {
 	numbers [2][]int // video, then audio
 	dts     [2]int64 // of the first sample
@@ -38,7 +39,7 @@ func (s *frameNumbers) Add(data []byte, _, _ int, _ bool) {
 	s.numbers[s.track] = append(s.numbers[s.track], n(data))
 }
 
-func segmentFrames(t *testing.T, a *Asset, from File, n int) *frameNumbers {
+func segmentFrames(t *testing.T, a *index.Asset, from index.File, n int) *frameNumbers {
 	t.Helper()
 	var s frameNumbers
 	if err := a.Samples(t.Context(), from, n, &s); err != nil {
@@ -66,9 +67,10 @@ func TestTSWithGarbage(t *testing.T) {
 // A gap of minutes in a TS file is filled with the last keyframe, because players stall without video.
 func TestGapInTSFreezesVideo(t *testing.T) {
 	t.Parallel()
-	file := &splittertest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 }, Clock: func(n int) int64 {
-		return int64(n+n/2005*100) * 90000
-	}}
+	file := &splittertest.TSFile{Seconds: 3600, Packets: func(n int) int { return 1000 + n%100 },
+		Clock: func(n int) int64 {
+			return int64(n+n/2005*100) * 90000
+		}}
 	asset, err := Open(t.Context(), file)
 	proxytest.Must(t, err)
 	f := func(n, first, count int) {
@@ -108,7 +110,7 @@ func (p *packagedTS) Range(ctx context.Context, from, to int64) ([]byte, error) 
 	return p.TSFile.Range(ctx, start+from, start+to)
 }
 
-func (p *packagedTS) Beside(uri string) (File, error) {
+func (p *packagedTS) Beside(uri string) (index.File, error) {
 	n, err := strconv.Atoi(strings.TrimSuffix(uri, ".ts"))
 	return &packagedTS{p.TSFile, "", p.reads, n}, err
 }
@@ -136,8 +138,8 @@ func TestLongPlaylist(t *testing.T) {
 		t.Errorf("%d segments, %v, %d bytes, %d+%d reads; want 7200, 4h, at most 2 MiB, 3+2", len(asset.Segments),
 			asset.Duration(), asset.Weight, opened, *from.reads-opened)
 	}
-	if video := got.numbers[0]; video[0] != 10000*splittertest.VideoFrameRate || len(video) != 2*splittertest.VideoFrameRate ||
-		got.dts[0] != int64(video[0])*3600 {
+	if video := got.numbers[0]; video[0] != 10000*splittertest.VideoFrameRate ||
+		len(video) != 2*splittertest.VideoFrameRate || got.dts[0] != int64(video[0])*3600 {
 		t.Errorf("segment 5000 has %d frames from %d, DTS %d", len(video), video[0], got.dts[0])
 	}
 	// the keyframe's PTS is 40 ms after its DTS

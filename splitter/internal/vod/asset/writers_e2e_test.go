@@ -173,7 +173,7 @@ func TestEditLists(t *testing.T) {
 		got := readSamples(t, name, edited)
 		a, stream := got.asset, bytes.Clone(got.asset.Head.Bytes)
 		for n := range a.Segments {
-			segment, err := a.MuxSegment(t.Context(), memoryFile(edited), n, AllTracks, 0)
+			segment, err := a.MuxSegment(t.Context(), memoryFile(edited), n, index.AllTracks, 0)
 			proxytest.Must(t, err)
 			stream = append(stream, segment...)
 		}
@@ -278,7 +278,7 @@ func TestIrregularFragments(t *testing.T) {
 		"a fragment per sample": fragmented("empty_moov+frag_every_frame+skip_trailer"),
 	} {
 		got := readSamples(t, name, file)
-		isKeyed := !slices.ContainsFunc(got.asset.Segments[1:], func(s Segment) bool {
+		isKeyed := !slices.ContainsFunc(got.asset.Segments[1:], func(s index.Segment) bool {
 			return !slices.ContainsFunc(got.tracks[0], func(x timedSample) bool {
 				return x.isKey && math.Abs(x.pts-s.Begins.Seconds()) < 0.001
 			})
@@ -319,7 +319,7 @@ func TestOpenGOPIsDependent(t *testing.T) {
 }
 
 // trackFormats returns what a decoder needs to know about each track.
-func trackFormats(a *Asset) (all []string) {
+func trackFormats(a *index.Asset) (all []string) {
 	for i, t := range a.Head.Configs() {
 		all = append(all, fmt.Sprint(t.CodecString, " ", t.ClockRate, a.DecoderConfig(i)))
 	}

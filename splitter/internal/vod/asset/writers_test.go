@@ -12,6 +12,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/media/codec"
+	"weir/splitter/internal/vod/asset/index"
 	"weir/splitter/splittertest"
 )
 
@@ -55,7 +56,7 @@ type timedSample struct {
 
 // sampleList is a SampleSink that keeps the samples of each track.
 type sampleList struct {
-	asset  *Asset
+	asset  *index.Asset
 	tracks [2][]timedSample
 	track  int
 	dts    int64

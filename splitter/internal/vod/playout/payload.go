@@ -7,7 +7,7 @@ import (
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
 	"weir/splitter/internal/media/frames"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A payloadFormat is the RTP payload format of a codec.
@@ -29,7 +29,7 @@ const maxPayload = 1400
 const lowerCaseAC3 media.Codec = "ac3"
 
 // formatOf returns the payload format of a track, or nil if its codec is not supported over RTP.
-func formatOf(c media.Codec, t asset.DecoderConfig) *payloadFormat {
+func formatOf(c media.Codec, t index.DecoderConfig) *payloadFormat {
 	switch c {
 	case media.H264, media.H265:
 		var profileLevel []byte

@@ -27,7 +27,7 @@ import (
 	"weir/proxy/format/sdp"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // An RTPAsset is a VOD asset that can be played as RTP. It is safe for concurrent use.
@@ -37,7 +37,7 @@ type RTPAsset struct {
 	Room    *MemoryBudget // shared with other programs; may be nil
 	Log     *zap.Logger   // for recovered panics; may be nil
 
-	asset    *asset.Asset // nil for a recording
+	asset    *index.Asset // nil for a recording
 	tracks   []*track     // by the asset's track index; nil if omitted
 	loader   SegmentLoader
 	loadTime atomic.Int64    // decaying maximum of a segment's load time, in ns
@@ -54,12 +54,12 @@ func (p *RTPAsset) segmentCount() int {
 }
 
 // segment returns the times of segment n. Those of a recording all have RecordingSegmentDuration, except the last.
-func (p *RTPAsset) segment(n int) asset.Segment {
+func (p *RTPAsset) segment(n int) index.Segment {
 	if p.asset != nil {
 		return p.asset.Segments[n]
 	}
 	begins := time.Duration(n) * RecordingSegmentDuration
-	return asset.Segment{Begins: begins, Lasts: min(RecordingSegmentDuration, p.Lasts-begins)}
+	return index.Segment{Begins: begins, Lasts: min(RecordingSegmentDuration, p.Lasts-begins)}
 }
 
 // A SegmentLoader returns a segment made by RTPAsset.Packetize, usually from a cache. It is called concurrently.
@@ -85,7 +85,7 @@ type track struct {
 var ErrNoTracks = errors.New("no track has a codec that is supported over RTSP")
 
 // New prepares an asset for playing as RTP. The name becomes the SDP session name.
-func New(a *asset.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
+func New(a *index.Asset, name string, loader SegmentLoader) (*RTPAsset, error) {
 	p := &RTPAsset{Lasts: a.Duration(), asset: a, loader: loader}
 	peak, _ := a.Bitrates()
 	var b strings.Builder

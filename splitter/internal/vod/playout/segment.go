@@ -9,7 +9,7 @@ import (
 
 	"weir/proxy/format/rtp"
 	"weir/splitter/internal/media/frames"
-	"weir/splitter/internal/vod/asset"
+	"weir/splitter/internal/vod/asset/index"
 )
 
 // A Segment holds the RTP packets of one media segment in sending order. It is immutable.
@@ -112,7 +112,7 @@ type pendingFrame struct {
 	isKey    bool
 }
 
-// frameCollector is an asset.SampleSink that collects the frames of a segment.
+// frameCollector is an index.SampleSink that collects the frames of a segment.
 type frameCollector struct {
 	tracks  []*track
 	current *track
@@ -122,12 +122,12 @@ type frameCollector struct {
 	size    int
 }
 
-// StartTrack implements asset.SampleSink.
+// StartTrack implements index.SampleSink.
 func (c *frameCollector) StartTrack(number int, at int64) {
 	c.current, c.dts, c.maxPTS = c.tracks[number-1], at, 0
 }
 
-// Add implements asset.SampleSink.
+// Add implements index.SampleSink.
 func (c *frameCollector) Add(data []byte, ticks, shift int, isKey bool) {
 	if c.current != nil && len(data) > 0 {
 		pts := rtp.Duration(c.dts+int64(shift), c.current.timescale)
@@ -147,10 +147,10 @@ const (
 	maxSegmentSize = 288 << 20
 )
 
-const errSegmentTooLarge = asset.FormatError("a segment is too large to send over RTP")
+const errSegmentTooLarge = index.FormatError("a segment is too large to send over RTP")
 
 // Packetize reads a segment from the asset's file and converts it to RTP packets.
-func (p *RTPAsset) Packetize(ctx context.Context, from asset.File, segment int) (*Segment, error) {
+func (p *RTPAsset) Packetize(ctx context.Context, from index.File, segment int) (*Segment, error) {
 	f := frameCollector{tracks: p.tracks}
 	if err := p.asset.Samples(ctx, from, segment, &f); err != nil {
 		return nil, err

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"time"
 
@@ -38,7 +39,7 @@ type Config struct {
 	admin        *admin.Options
 	cluster      *cluster.Options
 	Origin       *agent.Options
-	drainNotice  time.Duration
+	drainDelay   time.Duration
 	drain, ready bool
 }
 
@@ -83,7 +84,7 @@ func NewConfig() *Config {
 	fs.BoolVar(&c.drain, "drain", false, "make the agent running at -admin take its origin out of rotation, until "+
 		"-ready or an agent restart. Connected viewers stay")
 	fs.BoolVar(&c.ready, "ready", false, "make the agent running at -admin put its origin back into rotation")
-	fs.DurationVar(&c.drainNotice, "drain.notice", 5*time.Second, "how long the agent reports its origin as "+
+	fs.DurationVar(&c.drainDelay, "drain.delay", 5*time.Second, "how long the agent reports its origin as "+
 		"draining after a signal before it exits. Set it above the load balancer's health check interval")
 	c.Help = func() cli.CommandHelp { return cli.NewCommandHelp(fs, "weir agent [flags]", description) }
 	return c
@@ -108,13 +109,13 @@ func (c *Config) validate() error {
 			c.cluster.Name = host + nodeNameSuffix
 		}
 	}
-	errs := []error{c.Origin.Validate(), c.cluster.Validate()}
+	errs := []error{c.Origin.Validate(), c.cluster.Validate(), c.RejectRenamedEnv(os.Environ())}
 	if c.cluster.Off() && c.Origin.AgentCheck == "" {
 		errs = append(errs, errors.New(
 			"-cluster.join, -cluster.listen or -agent-check: one is needed, or the agent has nowhere to report to"))
 	}
-	if c.drainNotice < 0 {
-		errs = append(errs, fmt.Errorf("-drain.delay %v: must not be negative", c.drainNotice))
+	if c.drainDelay < 0 {
+		errs = append(errs, fmt.Errorf("-drain.delay %v: must not be negative", c.drainDelay))
 	}
 	errs = append(errs, c.ValidateLog())
 	return errors.Join(errs...)
@@ -136,17 +137,17 @@ func (c *Config) EmbedCluster() { c.cluster.IsEmbedded = true }
 
 // An Agent holds the components of a weir agent process.
 type Agent struct {
-	log         *zap.Logger
-	admin       *admin.Admin
-	parts       []admin.NamedPart // in start order, without the admin API
-	peers       *cluster.Cluster  // nil without a cluster
-	drainNotice time.Duration
+	log        *zap.Logger
+	admin      *admin.Admin
+	parts      []admin.NamedPart // in start order, without the admin API
+	peers      *cluster.Cluster  // nil without a cluster
+	drainDelay time.Duration
 }
 
 // New builds all parts and binds their sockets, but starts nothing.
 func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Agent, error) {
 	reg := service.NewRegistry()
-	n := &Agent{log: log, drainNotice: c.drainNotice}
+	n := &Agent{log: log, drainDelay: c.drainDelay}
 	peers := proxy.Alone
 	if !c.cluster.Off() {
 		gossip, err := cluster.New(cluster.Config{Options: *c.cluster, Identity: c.identity(), Metrics: reg, Log: log})
@@ -166,7 +167,8 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Agent, error) {
 	}
 	n.parts = append(n.parts, admin.NamedPart{Name: "agent", Part: a})
 	n.admin, err = admin.New(*c.admin, admin.Config{
-		Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log,
+		Parts: n.parts, Level: level, Metrics: reg, Version: c.Version, Log: log, ServesLogLevel: true,
+		Routes: map[string]http.HandlerFunc{"/agent/": http.StripPrefix("/agent", a.Routes()).ServeHTTP},
 	})
 	return n, err
 }
@@ -195,11 +197,11 @@ func (a *Agent) run(ctx context.Context, signals <-chan os.Signal) error {
 	go service.NotifySystemd(serving, a.admin.Live, a.log)
 	select {
 	case sig := <-signals:
-		a.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", a.drainNotice))
+		a.log.Info("draining", zap.Stringer("signal", sig), zap.Duration("notice", a.drainDelay))
 	case <-ctx.Done():
 	case err := <-parts.Failed():
 		a.log.Error("a component failed; shutting down", zap.Error(err))
 		return errors.Join(err, parts.Shutdown(0, signals))
 	}
-	return parts.Shutdown(a.drainNotice, signals)
+	return parts.Shutdown(a.drainDelay, signals)
 }

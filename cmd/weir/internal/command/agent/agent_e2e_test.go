@@ -35,7 +35,7 @@ func newJoinedAgent(t testing.TB, origin net.Listener, edge *cluster.Cluster) *A
 	t.Helper()
 	c := NewConfig()
 	err := c.Parse([]string{"-http", origin.Addr().String(), "-path", "/vod/", "-admin", "127.0.0.1:0",
-		"-drain.notice", "0s",
+		"-drain.delay", "0s",
 		"-cluster.listen", "127.0.0.1:0", "-cluster.name", "origin1", "-cluster.join", edge.Nodes()[0].Gossip.String()})
 	if err == nil {
 		err = c.validate()

@@ -40,7 +40,7 @@ func TestAgentReportsAllFlagErrors(t *testing.T) {
 	f("", "-rtsp, -rtsps, -rtmp, -rtmps, -http and -https: at least one",
 		"-cluster.join, -cluster.listen or -agent-check: one is needed")
 	f("-rtsp h:1 -cluster.join edge1", "-cluster.key-file: required on a non-loopback")
-	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.notice -1s", "-cluster.listen nowhere", "-weight 0",
+	f("-rtsp h:1 -cluster.listen nowhere -weight 0 -drain.delay -1s", "-cluster.listen nowhere", "-weight 0",
 		"-drain.delay -1s")
 	f("-rtsp h:1 -agent-check :0 -log.level loud -log.format xml", "-log.level", `-log.format "xml"`)
 	f("-rtsp h:1 -agent-check :0 -cluster.key-file k", "-cluster.key-file: has no effect without -cluster.listen")
@@ -110,7 +110,7 @@ func TestAgentDrainAndReady(t *testing.T) {
 func TestAgentDrainsOnSIGTERM(t *testing.T) {
 	t.Parallel()
 	c := NewConfig()
-	err := c.Parse(strings.Fields("-http 127.0.0.1:1 -agent-check 127.0.0.1:0 -admin 127.0.0.1:0 -drain.notice 300ms"))
+	err := c.Parse(strings.Fields("-http 127.0.0.1:1 -agent-check 127.0.0.1:0 -admin 127.0.0.1:0 -drain.delay 300ms"))
 	if err == nil {
 		err = c.validate()
 	}

@@ -36,7 +36,7 @@ _weir() {
 	case "$command $before" in
 `, shellQuote(" "+commandNames(" ")+" "))
 	for _, m := range all {
-		for _, o := range m.AllSpellings() {
+		for _, o := range m.Options {
 			if o.Value != "" {
 				fmt.Fprintf(w, "\t%s) choices=%s ;;\n", shellQuote(m.Command+" -"+o.Name),
 					shellQuote(strings.Join(o.Choices(), " ")))
@@ -86,7 +86,7 @@ func zshSpecs(m cli.CommandHelp) (specs []string) {
 		return []string{":word:(" + strings.Join(words, " ") + ")"}
 	}
 	escape := strings.NewReplacer(`\`, `\\`, "[", `\[`, "]", `\]`, ":", `\:`).Replace
-	for _, o := range m.AllSpellings() {
+	for _, o := range m.Options {
 		spec := "*-" + o.Name + "[" + escape(cli.Summary(o.Text)) + "]"
 		switch {
 		case o.Choices() != nil:
@@ -123,7 +123,7 @@ end
 			// -f also turns off file names
 			fmt.Fprintf(w, "complete -c weir -n %s -f -a %s\n", is, shellQuote(strings.Join(m.Completions(), " ")))
 		}
-		for _, o := range m.AllSpellings() {
+		for _, o := range m.Options {
 			fmt.Fprintf(w, "complete -c weir -n %s -o %s -d %s%s\n", is, o.Name,
 				shellQuote(cli.Summary(o.Text)), fishValue(o))
 		}

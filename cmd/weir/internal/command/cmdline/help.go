@@ -69,8 +69,12 @@ type FlagGroup struct {
 
 // FlagGroups lists the sections of the help.
 var FlagGroups = []FlagGroup{
-	{"splitter", "Live streams and VOD", []string{"splitter", "m3u", "publish", "abr", "timeshift"}},
-	{"front", "Listeners and TLS", append(listenerNames(), "tls", "front")},
+	{"splitter", "Live streams and VOD", []string{
+		"splitter", "abr", "channel", "ffmpeg", "gop-cache", "m3u", "publish", "push", "source", "source-file",
+		"timeshift", "udpxy", "vod",
+	}},
+	{"front", "Listeners and TLS", append(listenerNames(),
+		"front", "idle-timeout", "proxy-protocol", "request-timeout", "tls", "trusted-proxies")},
 	{"origin", "Origins", []string{"origin"}},
 	{"passthrough", "Passthrough (reverse proxy)", []string{"passthrough"}},
 	{"cache", "HTTP cache and rules", []string{"cache", "rule"}},
@@ -128,7 +132,7 @@ func printTopic(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 		_, err := io.WriteString(w, overview(custom))
 		return err
 	}
-	isTopic := func(o cli.FlagHelp) bool { return o.Name == h.Topic || o.Released == h.Topic }
+	isTopic := func(o cli.FlagHelp) bool { return o.Name == h.Topic }
 	if i := slices.IndexFunc(h.Options, isTopic); i >= 0 && h.Topic != "origin" {
 		printOptions(w, h.Options[i:i+1])
 		return nil
@@ -139,7 +143,7 @@ func printTopic(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 		if h.Topic == "all" || h.Topic == g.Name || slices.Contains(g.Prefixes, h.Topic) {
 			fmt.Fprintf(w, "%s\n\n", g.Title)
 			printOptions(w, slices.DeleteFunc(slices.Clone(h.Options), func(o cli.FlagHelp) bool {
-				return !g.Has(o.Released)
+				return !g.Has(o.Name)
 			}))
 			found = true
 		}
@@ -151,7 +155,7 @@ func printTopic(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 	for _, g := range groups {
 		known = append(known, g.Name)
 	}
-	for _, o := range h.AllSpellings() {
+	for _, o := range h.Options {
 		known = append(known, o.Name)
 	}
 	return fmt.Errorf("unknown help topic %q%s (%w)", h.Topic, cli.DidYouMean(cli.Suggest(h.Topic, known)),
@@ -161,7 +165,7 @@ func printTopic(w io.Writer, h cli.HelpRequestError, custom cli.Modes) error {
 // printOptions prints the help of each flag, wrapped at 80 columns.
 func printOptions(w io.Writer, options []cli.FlagHelp) {
 	for _, o := range options {
-		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " ")+o.Also())
+		fmt.Fprintln(w, strings.TrimRight("  -"+o.Name+" "+o.Value, " "))
 		fmt.Fprintln(w, cli.Wrap(o.Text, "        ", 80))
 	}
 }

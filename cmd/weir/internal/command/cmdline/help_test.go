@@ -9,7 +9,6 @@ import (
 	"testing"
 
 	"weir/cmd/weir/internal/cli"
-	"weir/cmd/weir/internal/command/agent"
 	"weir/cmd/weir/internal/command/edge"
 )
 
@@ -22,7 +21,7 @@ func TestOverview(t *testing.T) {
 	}
 	fs := edge.NewConfig("weir").Flags
 	for _, m := range regexp.MustCompile(`(?:^|\s)-([a-z][a-z0-9.-]*)`).FindAllStringSubmatch(CommonFlags, -1) {
-		if cli.Lookup(fs, m[1]) == nil {
+		if fs.Lookup(m[1]) == nil {
 			t.Errorf("unknown flag -%s", m[1])
 		}
 	}
@@ -33,7 +32,7 @@ func TestOverview(t *testing.T) {
 	}
 }
 
-func TestHelpSortsFlagsByCurrentName(t *testing.T) {
+func TestHelpSortsFlagsByName(t *testing.T) {
 	var names []string
 	for _, o := range edge.Help(edge.NewConfig("weir").Flags).Options {
 		names = append(names, o.Name)
@@ -74,19 +73,11 @@ func TestOptionsWrapAt80Columns(t *testing.T) {
 	}
 }
 
-// No alias shadows another flag, and the sample configuration uses only current names as keys.
-func TestAliasesAreUnambiguous(t *testing.T) {
-	for _, fs := range []*flag.FlagSet{edge.NewConfig("weir").Flags, agent.NewConfig().Flags} {
-		fs.VisitAll(func(f *flag.Flag) {
-			if alias := cli.Alias(f.Name); alias != "" && (fs.Lookup(alias) != nil || cli.Lookup(fs, alias) != f) {
-				t.Errorf("-%s is not only the alias of -%s", alias, f.Name)
-			}
-		})
-	}
+func TestSampleConfigurationHasOnlyFlags(t *testing.T) {
 	fs := edge.NewConfig("weir").Flags
 	for _, m := range regexp.MustCompile(`(?m)^#([a-z]\S*):`).FindAllStringSubmatch(edge.CommentedConfig(fs), -1) {
-		if cli.Lookup(fs, m[1]) == nil || cli.Alias(m[1]) != "" {
-			t.Errorf("the sample configuration has the key %s, which is unknown or outdated", m[1])
+		if fs.Lookup(m[1]) == nil {
+			t.Errorf("the sample configuration has the unknown key %s", m[1])
 		}
 	}
 }

@@ -73,7 +73,7 @@ func writeOptions(b *strings.Builder, options []cli.FlagHelp) {
 		if o.Value != "" {
 			fmt.Fprintf(b, " \\fI%s\\fR", escapeRoff(o.Value))
 		}
-		fmt.Fprintf(b, "%s\n%s\n", escapeRoff(o.Also()), escapeRoff(o.Text))
+		fmt.Fprintf(b, "\n%s\n", escapeRoff(o.Text))
 	}
 }
 

@@ -1,7 +1,6 @@
 package cmdline
 
 import (
-	"cmp"
 	"flag"
 	"os"
 	"path/filepath"
@@ -9,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/command/agent"
 	"weir/cmd/weir/internal/command/edge"
 	"weir/proxy/proxytest"
@@ -56,8 +54,7 @@ func TestConfigHasTheDefaults(t *testing.T) {
 	}
 	c := read(regexp.MustCompile(`(?m)^#([a-z])`).ReplaceAllString(text, "$1"))
 	c.Flags.VisitAll(func(f *flag.Flag) {
-		name := cmp.Or(cli.Alias(f.Name), f.Name)
-		if !strings.Contains(text, "\n#"+name+": ") && f.Name != "config" && f.Name != "version" {
+		if !strings.Contains(text, "\n#"+f.Name+": ") && f.Name != "config" && f.Name != "version" {
 			t.Errorf("the sample configuration lacks %s", f.Name)
 		}
 		if got := f.Value.String(); got != f.DefValue && f.Name != "origin" && f.Name != "config" {

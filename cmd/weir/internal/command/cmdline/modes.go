@@ -56,7 +56,7 @@ func reservedNames() []string {
 	for _, g := range FlagGroups {
 		names = append(names, g.Name)
 	}
-	for _, o := range edge.Help(edge.NewConfig("weir").Flags).AllSpellings() {
+	for _, o := range edge.Help(edge.NewConfig("weir").Flags).Options {
 		first, _, _ := strings.Cut(o.Name, ".")
 		names = append(names, first)
 	}

@@ -14,7 +14,6 @@ import (
 	"net"
 	"net/http"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 
@@ -49,17 +48,10 @@ type adminRequest struct {
 	query    url.Values
 	body     any    // sent as JSON, unless nil
 	notFound string // the likely cause of a 404; empty to show the server's message
-
-	resultCodes []int // statuses besides 200 whose body is a result
 }
 
 // errUnexpectedResponse reports a response that is not what the admin API sends.
 var errUnexpectedResponse = errors.New("unexpected response: is -admin the address of the admin API?")
-
-// A notFoundError is the likely cause of a 404.
-type notFoundError string
-
-func (e notFoundError) Error() string { return string(e) }
 
 // do sends r and decodes the JSON response into result.
 func (c *adminClient) do(ctx context.Context, r adminRequest, result any) error {
@@ -134,7 +126,7 @@ func (c *adminClient) send(
 	return res, nil
 }
 
-// decode reads the response to r into result, and closes it.
+// decode reads the response to r into result, and closes it. A problem with several causes is a *problem.Details.
 func (c *adminClient) decode(res *http.Response, r adminRequest, result any) error {
 	defer res.Body.Close()
 	text, err := io.ReadAll(io.LimitReader(res.Body, maxResponseSize))
@@ -152,9 +144,11 @@ func (c *adminClient) decode(res *http.Response, r adminRequest, result any) err
 	case code == http.StatusUnauthorized:
 		return errors.New("the token is wrong: check WEIR_ADMIN_TOKEN or -admin.token")
 	case code == http.StatusNotFound && r.notFound != "":
-		return notFoundError(r.notFound)
+		return errors.New(r.notFound)
 	case code == http.StatusNoContent && result == nil:
-	case code != http.StatusOK && !slices.Contains(r.resultCodes, code):
+	case len(details.Errors) > 0:
+		return &details
+	case code != http.StatusOK:
 		return fmt.Errorf("status %d: %s", code, cmp.Or(message, http.StatusText(code)))
 	case json.Unmarshal(text, result) != nil:
 		return fmt.Errorf("%.80q: %w", message, errUnexpectedResponse)

@@ -36,11 +36,8 @@ func (b *listCommand) fetchCluster(ctx context.Context) (any, *cli.TextTable, er
 	var l nodeList
 	if err := b.do(ctx, adminRequest{
 		method: http.MethodGet, path: "api/v1/cluster",
-		notFound: "this is an agent or an early release; set -admin to the address of an edge",
+		notFound: "this is an agent; set -admin to the address of an edge",
 	}, &l.Cluster); err != nil {
-		return nil, nil, err
-	}
-	if err := b.fillOwnVersion(ctx, &l.Cluster); err != nil {
 		return nil, nil, err
 	}
 	var status origin.Status
@@ -70,18 +67,6 @@ func (b *listCommand) fetchCluster(ctx context.Context) (any, *cli.TextTable, er
 		t.Footer = "this edge is in no cluster; form one with -cluster.listen, -cluster.join and -cluster.key-file"
 	}
 	return l, t, nil
-}
-
-// fillOwnVersion adds the version of the edge that has responded, if that runs a release that lists no versions.
-func (b *listCommand) fillOwnVersion(ctx context.Context, c *api.Cluster) error {
-	i := slices.IndexFunc(c.Nodes, func(n api.ClusterNode) bool { return n.Name == c.Name && n.Version == "" })
-	if i < 0 {
-		return nil
-	}
-	var own struct{ Version string }
-	err := b.do(ctx, adminRequest{method: http.MethodGet, path: "api/v1/node"}, &own)
-	c.Nodes[i].Version = own.Version
-	return err
 }
 
 func (l *nodeList) row(n api.ClusterNode) []string {

@@ -39,9 +39,10 @@ func DrainCommand(ctx context.Context, in cli.CommandInvocation) error {
 		"viewers. No viewer is rejected or disconnected."); err != nil {
 		return err
 	}
-	method, done := http.MethodPut, "the edge is draining"
+	done := "the edge is draining"
 	if *end {
-		method, done = http.MethodDelete, "the edge is back in rotation"
+		done = "the edge is back in rotation"
 	}
-	return b.apply(ctx, adminRequest{method: method, path: "admission/drain"}, new(any), done)
+	body := map[string]bool{"draining": !*end}
+	return b.apply(ctx, adminRequest{method: http.MethodPatch, path: "api/v1/node", body: body}, new(any), done)
 }

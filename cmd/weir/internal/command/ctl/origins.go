@@ -58,7 +58,7 @@ func OriginsCommand(ctx context.Context, in cli.CommandInvocation) error {
 }
 
 // originNames returns the names of the origins that target stands for: an origin's name, its URL, or the name of its
-// agent. Edges of all releases understand the result.
+// agent.
 func originNames(origins []origin.OriginStatus, target string) (names []string) {
 	for _, o := range origins {
 		if o.Name == target {
@@ -79,15 +79,17 @@ func originNames(origins []origin.OriginStatus, target string) (names []string) 
 
 // drainHere starts or ends a drain at one edge, and prints done.
 func (b *listCommand) drainHere(ctx context.Context, name string, on bool, done string) error {
-	method := http.MethodDelete
-	if on {
-		method = http.MethodPut
-	}
-	var result struct{ Note string }
-	if err := b.do(ctx, adminRequest{method: method, path: "origins/drain/" + name}, &result); err != nil {
+	r := adminRequest{method: http.MethodPatch, path: "api/v1/origins/" + name, body: map[string]bool{"draining": on}}
+	err := b.call(ctx, r, b.timeout, func(res *http.Response) error {
+		if res.Header.Get(api.NoteHeader) != "" {
+			done += " at this edge only; use -everywhere for the whole cluster"
+		}
+		return b.decode(res, r, nil)
+	})
+	if err != nil {
 		return err
 	}
-	fmt.Fprintln(b.in.Stdout, strings.TrimSpace(done+" "+result.Note))
+	fmt.Fprintln(b.in.Stdout, done)
 	return nil
 }
 
@@ -106,10 +108,7 @@ func (b *listCommand) drainEverywhere(ctx context.Context, name string, on bool,
 }
 
 func (b *listCommand) fetchSessions(ctx context.Context) (sessions api.OriginSessions, err error) {
-	err = b.do(ctx, adminRequest{
-		method: http.MethodGet, path: "api/v1/origin-sessions",
-		notFound: "this edge runs an older release, which drains and counts only for itself",
-	}, &sessions)
+	err = b.do(ctx, adminRequest{method: http.MethodGet, path: "api/v1/origin-sessions"}, &sessions)
 	return sessions, err
 }
 
@@ -143,9 +142,7 @@ func (b *listCommand) fetchOrigins(ctx context.Context) (any, *cli.TextTable, er
 	}
 	var err error
 	s.Cluster, err = b.fetchSessions(ctx)
-	if _, isOlder := errors.AsType[notFoundError](err); isOlder {
-		s.Cluster.Uncounted = []api.UncountedEdge{{Edge: b.options.Addr, Reason: api.OlderEdge}}
-	} else if err != nil {
+	if err != nil {
 		return nil, nil, err
 	}
 	t := &cli.TextTable{

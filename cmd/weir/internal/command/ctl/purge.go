@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"time"
 
+	"weir/cache/purge"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy/server/admin"
 )
@@ -20,17 +21,9 @@ const (
 
 // A purgeCommand is one run of weir purge.
 type purgeCommand struct {
-	request purgeRequest
+	request purge.Request
 	urls    []string
 	client  *adminClient
-}
-
-// A purgeRequest is the body of POST /cache/purge.
-type purgeRequest struct {
-	URLs   []string `json:"urls,omitempty"`
-	Prefix string   `json:"prefix,omitempty"`
-	Tag    string   `json:"tag,omitempty"`
-	Soft   bool     `json:"soft,omitempty"`
 }
 
 // PurgeCommand runs weir purge, which removes objects from the cache of an edge and its cluster.
@@ -90,8 +83,8 @@ func (p *purgeCommand) purgeAll(ctx context.Context) (n int, err error) {
 	for first, rest := true, p.urls; first || len(rest) > 0; first = false {
 		p.request.URLs, rest = nextBatch(rest)
 		var result struct{ Purged *int }
-		err := p.client.do(ctx, adminRequest{method: http.MethodPost, path: "cache/purge", body: p.request,
-			notFound: "this node has no cache: is cache in its -mode, and is -admin right?"}, &result)
+		err := p.client.do(ctx, adminRequest{method: http.MethodPost, path: "api/v1/cache/purge", body: p.request,
+			notFound: "this node has no cache: is -admin right?"}, &result)
 		if err != nil {
 			return n, err
 		}

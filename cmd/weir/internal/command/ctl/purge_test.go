@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"testing"
 
+	"weir/cache/purge"
 	"weir/cmd/weir/internal/cli"
 	"weir/proxy/proxytest"
 )
@@ -22,14 +23,14 @@ import (
 // A fakeAdminAPI records purge requests, and reports three purged objects for each URL, prefix or tag.
 type fakeAdminAPI struct {
 	*httptest.Server
-	requests []purgeRequest
+	requests []purge.Request
 	token    string
 }
 
 func newFakeAdminAPI(t testing.TB, token string) *fakeAdminAPI {
 	d := &fakeAdminAPI{token: token}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST /cache/purge", d.purge)
+	mux.HandleFunc("POST /api/v1/cache/purge", d.purge)
 	d.Server = httptest.NewServer(mux)
 	t.Cleanup(d.Close)
 	return d
@@ -40,7 +41,7 @@ func (d *fakeAdminAPI) purge(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "The token is needed.", http.StatusUnauthorized)
 		return
 	}
-	var o purgeRequest
+	var o purge.Request
 	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, 64<<10)).Decode(&o); err != nil || len(o.URLs) > 1000 {
 		http.Error(w, fmt.Sprint("too many URLs, or ", err), http.StatusBadRequest)
 		return

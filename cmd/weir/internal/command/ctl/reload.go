@@ -2,12 +2,15 @@ package ctl
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"net/http"
 	"strings"
 
 	"weir/cmd/weir/internal/cli"
+	"weir/cmd/weir/internal/node/api"
+	"weir/proxy/format/problem"
 )
 
 const reloadText = `Makes a running edge read its configuration again, and prints the flags that have
@@ -23,13 +26,9 @@ func ReloadCommand(ctx context.Context, in cli.CommandInvocation) error {
 	}
 	ctx, stop := cli.CancelOnSignal(ctx, in.Signals)
 	defer stop()
-	var result struct {
-		Changed, Mistakes, Warnings []string
-		NeedRestart                 []string `json:"need_restart"`
-	}
+	var result api.ReloadResult
 	err := b.do(ctx, adminRequest{
-		method: http.MethodPost, path: "config/reload", notFound: "this is not an edge: is -admin right?",
-		resultCodes: []int{http.StatusUnprocessableEntity, http.StatusInternalServerError},
+		method: http.MethodPost, path: "api/v1/config/reload", notFound: "this is not an edge: is -admin right?",
 	}, &result)
 	join := func(list []string, separator string) string {
 		for i, s := range list {
@@ -37,19 +36,19 @@ func ReloadCommand(ctx context.Context, in cli.CommandInvocation) error {
 		}
 		return strings.Join(list, separator)
 	}
+	if p, ok := errors.AsType[*problem.Details](err); ok {
+		return fmt.Errorf("the reload failed:\n%s", join(p.Errors, "\n"))
+	}
 	switch {
 	case err != nil:
 		return err
-	case len(result.Mistakes) > 0:
-		return fmt.Errorf("the reload failed:\n%s", join(result.Mistakes, "\n"))
 	case len(result.Changed) > 0:
-		fmt.Fprintln(in.Stdout, "applied:", join(cli.PreferredNames(result.Changed), ", "))
+		fmt.Fprintln(in.Stdout, "applied:", join(result.Changed, ", "))
 	case len(result.NeedRestart) == 0:
 		fmt.Fprintln(in.Stdout, "no flag has changed")
 	}
 	if len(result.NeedRestart) > 0 {
-		fmt.Fprintln(in.Stdout, "waiting for weir upgrade or a restart:",
-			join(cli.PreferredNames(result.NeedRestart), ", "))
+		fmt.Fprintln(in.Stdout, "waiting for weir upgrade or a restart:", join(result.NeedRestart, ", "))
 	}
 	if len(result.Warnings) > 0 {
 		fmt.Fprintln(in.Stderr, "warning:", join(result.Warnings, "\nwarning: "))

@@ -3,7 +3,6 @@ package ctl
 import (
 	"cmp"
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"net/http"
@@ -44,7 +43,7 @@ func StreamsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	b := newListCommand(fs, in)
 	limit := fs.Uint("limit", 0, "maximum number of rows; 0 lists all")
 	if err := b.parse(fs, "Lists the configured live streams of a running edge with their state, and all other "+
-		"streams that have viewers, the most watched first. Pushes follow the table."); err != nil {
+		"streams that have viewers, the most watched first. Packagers and pushes follow the table."); err != nil {
 		return err
 	}
 	return b.show(ctx, func(ctx context.Context) (any, *cli.TextTable, error) {
@@ -66,18 +65,12 @@ func StreamsCommand(ctx context.Context, in cli.CommandInvocation) error {
 	})
 }
 
-// fetchAll reads all pages of a list. An edge of an older release has none.
+// fetchAll reads all pages of a list.
 func fetchAll[T any](ctx context.Context, b *listCommand, path string) (all []T, err error) {
-	const noAPI = "no API v1"
-	r := adminRequest{
-		method: http.MethodGet, path: path, query: url.Values{"limit": {"5000"}}, notFound: noAPI,
-	}
+	r := adminRequest{method: http.MethodGet, path: path, query: url.Values{"limit": {"5000"}}}
 	for {
 		var page api.ListPage[T]
 		err := b.do(ctx, r, &page)
-		if errors.Is(err, notFoundError(noAPI)) {
-			return nil, nil
-		}
 		all = append(all, page.Items...)
 		if err != nil || page.NextCursor == "" {
 			return all, err
@@ -127,6 +120,9 @@ func (l *streamList) table() *cli.TextTable {
 	if l.More {
 		t.Footer += fmt.Sprintf(", of which %d are listed", len(l.Streams))
 	}
+	for _, s := range l.Streams {
+		t.Footer += s.packagerLine()
+	}
 	for _, p := range l.Problems {
 		t.Footer += "\n" + strings.Map(cli.SanitizeRune, p.Path+": "+p.Problem)
 	}
@@ -153,7 +149,7 @@ func (s *listedStream) row() []string {
 	if s.State == stream.Failed {
 		failure = s.LastError
 	}
-	if failure != "" && !s.Since.IsZero() { // an older edge may send no time
+	if failure != "" && !s.Since.IsZero() {
 		failure += ", for " + cli.FormatAge(time.Since(s.Since))
 	}
 	row := []string{
@@ -164,6 +160,19 @@ func (s *listedStream) row() []string {
 		row[i] = cmp.Or(row[i], "-")
 	}
 	return row
+}
+
+// packagerLine names the stream's packager and spares below the table. It returns "" if there is no packager.
+func (s *listedStream) packagerLine() string {
+	if s.Packager == "" {
+		return ""
+	}
+	spares := "no spare"
+	if len(s.Spares) > 0 {
+		spares = "spare at " + strings.Join(s.Spares, " and ")
+	}
+	line := fmt.Sprintf("%s: packaged by %s, %s", s.Key.String(), s.Packager, spares)
+	return "\n" + strings.Map(cli.SanitizeRune, line)
 }
 
 // formatFigure returns "" for 0.

@@ -33,3 +33,20 @@ func TestStreamsTable(t *testing.T) {
 		t.Errorf("footer %q, want %q", table.Footer, want)
 	}
 }
+
+func TestStreamsTableNamesPackagers(t *testing.T) {
+	var live []listedStream
+	proxytest.Must(t, json.Unmarshal([]byte(`[
+		{"path": "/a", "packager": "edge1", "spares": ["edge2", "edge3"]},
+		{"path": "/b"},
+		{"path": "/c", "packager": "edge2"}]`), &live))
+	l := newStreamList(live, nil, 0)
+	const want = "3 streams\n/a: packaged by edge1, spare at edge2 and edge3\n/c: packaged by edge2, no spare"
+	if got := l.table().Footer; got != want {
+		t.Errorf("footer %q, want %q", got, want)
+	}
+	l.Streams[0].Spares[0] = "\x1b[2J"
+	if got := l.table().Footer; strings.Contains(got, "\x1b") {
+		t.Errorf("footer %q has a control character", got)
+	}
+}

@@ -61,7 +61,7 @@ func (t *tailCommand) request() adminRequest {
 		query.Add("result", string(outcome.Rejected))
 	}
 	return adminRequest{
-		method: http.MethodGet, path: "api/v1/requests", query: query, notFound: "this edge is too old for weir tail",
+		method: http.MethodGet, path: "api/v1/requests", query: query,
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 	"weir/cmd/weir/internal/cli"
 )
 
-// A viewerList is the response of GET /admission/viewers.
+// A viewerList is the output of weir viewers -json.
 type viewerList struct {
 	Viewers []listedViewer `json:"viewers"`
 	Total   int            `json:"total"`
@@ -79,19 +79,24 @@ func ViewersCommand(ctx context.Context, in cli.CommandInvocation) error {
 
 // modify sends a kick, ban or unban request, and prints done if it succeeds.
 func (v *viewersCommand) modify(ctx context.Context, method, path, done string) error {
-	query := url.Values{}
+	query := v.scope()
 	if v.duration != 0 {
 		query.Set("for", v.duration.String())
 	}
-	prefix, result := "admission/", any(new(any))
+	return v.apply(ctx, adminRequest{method: method, path: "api/v1/" + path, query: query}, nil, done)
+}
+
+// scope returns the query that limits a request to one edge, unless -all is set.
+func (v *viewersCommand) scope() url.Values {
 	if v.all {
-		prefix, result = "api/v1/", nil
+		return url.Values{}
 	}
-	return v.apply(ctx, adminRequest{method: method, path: prefix + path, query: query}, result, done)
+	return url.Values{"scope": {"node"}}
 }
 
 func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error) {
-	query := url.Values{"limit": {strconv.Itoa(v.limit)}}
+	query := v.scope()
+	query.Set("limit", strconv.Itoa(v.limit))
 	for name, value := range map[string]string{"path": v.path, "user": v.user, "address": v.address} {
 		if value != "" {
 			query.Set(name, value)
@@ -127,15 +132,16 @@ func (v *viewersCommand) fetch(ctx context.Context) (any, *cli.TextTable, error)
 // list requests the viewers of one edge, or with -all those of the cluster.
 func (v *viewersCommand) list(ctx context.Context, query url.Values) (l viewerList, err error) {
 	query.Set("publishers", "false")
-	if !v.all {
-		err = v.do(ctx, adminRequest{method: http.MethodGet, path: "admission/viewers", query: query}, &l)
-		return l, err
-	}
 	var page struct {
 		viewerList
 		Items []listedViewer
 	}
 	err = v.do(ctx, adminRequest{method: http.MethodGet, path: "api/v1/viewers", query: query}, &page)
 	page.Viewers, page.More = page.Items, page.Total > len(page.Items)
+	if !v.all {
+		for i, w := range page.Viewers {
+			page.Viewers[i].ID, _, _ = strings.Cut(w.ID, "@") // without the name of the edge
+		}
+	}
 	return page.viewerList, err
 }

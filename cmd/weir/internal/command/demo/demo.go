@@ -46,7 +46,7 @@ func Command(ctx context.Context, in cli.CommandInvocation) error {
 	c := edge.NewCustomConfig("weir demo", in.CustomModes)
 	c.Version = in.Version
 	for name, value := range map[string]string{"rtsp": "127.0.0.1:8554", "http": "127.0.0.1:8080",
-		"splitter.udp": "127.0.0.1:8000", "log.level": "warn", "drain.notice": "0s"} {
+		"splitter.udp": "127.0.0.1:8000", "log.level": "warn", "drain.delay": "0s"} {
 		c.SetDefault(name, value)
 	}
 	d := &demo{stdout: in.Stdout}
@@ -124,7 +124,7 @@ func (d *demo) run(ctx context.Context, c *edge.Config, in cli.CommandInvocation
 	} else {
 		defer os.RemoveAll(dir) //nolint:errcheck // it is temporary
 		d.folder = dir
-		c.SetDefault("splitter.title", "/vod/*=file://"+(&url.URL{Path: dir}).EscapedPath()+"/*.ts")
+		c.SetDefault("vod", "/vod/*=file://"+(&url.URL{Path: dir}).EscapedPath()+"/*.ts")
 	}
 	if dir := d.enableTimeshift(c, log); dir != "" {
 		defer os.RemoveAll(dir) //nolint:errcheck // it is temporary

@@ -48,7 +48,7 @@ func (d *demo) addSamples(c *edge.Config, log *zap.Logger) error {
 	add := func(path, url, name, group string) {
 		s := source.Config{Always: true, Metadata: source.Metadata{Name: name, Group: group}}
 		s.URL = url
-		c.SetDefault("splitter.source", source.Entry(path, s.Target()))
+		c.SetDefault("source", source.Entry(path, s.Target()))
 	}
 	for i, scene := range scenes {
 		camera, err := origintest.New(origintest.Options{Addr: "127.0.0.1:0", Clip: readScene(scene), Log: log})

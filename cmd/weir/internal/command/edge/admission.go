@@ -1,126 +1,132 @@
 package edge
 
 import (
-	"cmp"
+	"context"
 	"encoding/json"
-	"maps"
 	"net/http"
+	"net/netip"
+	"net/url"
 	"slices"
-	"strconv"
-	"strings"
+	"time"
 
 	"weir/admission"
-	"weir/cmd/weir/internal/node/api"
+	"weir/admission/addresses"
+	"weir/proxy/server/cluster"
 )
 
-// An admissionPart is admission control whose admin routes cover the older processes too, and store the bans. Version 1
-// of the API and the requests of other edges also end at these routes.
-type admissionPart struct {
-	*admission.Gate
-	onBan   func() error // called after each change of the bans
-	older   olderProcesses
-	changes *changeGate
+// A nodeOperator is an api.Operator: its orders cover the older processes too, and it stores the bans.
+type nodeOperator struct {
+	gate  *admission.Gate
+	onBan func(netip.Prefix) error // called after each change of a ban
+	older olderProcesses
 }
 
-// Admin implements proxy.AdminProvider.
-func (a admissionPart) Admin() http.Handler {
-	own := a.Gate.Admin()
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		h := own
-		switch route := r.Method + " " + r.URL.Path; {
-		case route == "GET /viewers":
-			h = a.serve(own, a.listViewers)
-		case route == "PUT /blocks":
-			// Another edge sends this once, so it passes a frozen gate. The new process copies the blocks again.
-			a.serve(own, a.block).ServeHTTP(w, r)
-			return
-		case strings.HasPrefix(route, "DELETE /viewers/"):
-			h = a.serve(own, a.kick)
-		case strings.HasPrefix(r.URL.Path, "/bans/") && isChange(r):
-			h = a.serve(own, a.syncBans)
-		}
-		a.changes.wrap(h).ServeHTTP(w, r)
-	})
-}
-
-// serve returns a handler that calls own, and lets finish change the response.
-func (a admissionPart) serve(own http.Handler, finish func(*http.Request, *api.Response)) http.Handler {
-	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		res := api.Record(own, r)
-		finish(r, res)
-		maps.Copy(w.Header(), res.Headers)
-		w.WriteHeader(res.Code)
-		w.Write(res.Body) //nolint:errcheck // the client has disconnected
-	})
-}
-
-// A viewerList is the response of GET /viewers.
-type viewerList struct {
-	Viewers []json.RawMessage `json:"viewers"`
-	Total   int               `json:"total"`
-	More    bool              `json:"more"`
-}
-
-// defaultViewerLimit is the length of a viewerList without ?limit.
-const defaultViewerLimit = "100"
-
-// listViewers appends the viewers of the older processes, whose IDs are lower. An HTTP viewer between two requests is
+// ListViewers appends the viewers of the older processes, whose IDs are lower. An HTTP viewer between two requests is
 // left out, because it makes the next one here.
-func (a admissionPart) listViewers(r *http.Request, res *api.Response) {
-	var all viewerList
-	if len(a.older.running()) == 0 || json.Unmarshal(res.Body, &all) != nil {
-		return
+func (o nodeOperator) ListViewers(ctx context.Context, query url.Values) (admission.ViewerList, error) {
+	all, err := o.gate.ListViewers(ctx, query)
+	if err != nil || len(o.older.running()) == 0 {
+		return all, err
 	}
-	query := r.URL.Query()
-	query.Set("connected", "true")
-	for _, p := range slices.Backward(a.older) {
-		var list viewerList
-		req := adminRequest{r.Method, r.URL.Path, query.Encode()}
-		old, ok := callProcess[api.Response](r.Context(), p, admissionRequest, req)
-		if ok && json.Unmarshal(old.Body, &list) == nil {
-			all = viewerList{append(all.Viewers, list.Viewers...), all.Total + list.Total, all.More || list.More}
+	req := adminRequest{http.MethodGet, "/viewers", "connected=true&" + query.Encode()} // the first value counts
+	for _, p := range slices.Backward(o.older) {
+		if list, ok := askOlderGate[admission.ViewerList](ctx, p, req); ok {
+			all.Viewers = append(all.Viewers, list.Viewers...)
+			all.Total += list.Total
+			all.More = all.More || list.More
 		}
 	}
-	limit, _ := strconv.Atoi(cmp.Or(query.Get("limit"), defaultViewerLimit)) // admission control has validated it
+	limit, _ := admission.ParseLimit(query) // the gate has validated it
 	if len(all.Viewers) > limit {
 		all.Viewers, all.More = all.Viewers[:limit], true
 	}
-	res.Body, _ = json.Marshal(all) // has no value that can fail
+	return all, nil
 }
 
-// kick looks for an unknown viewer in the older processes, and blocks it here, where it would reconnect.
-func (a admissionPart) kick(r *http.Request, res *api.Response) {
-	for _, p := range a.older {
-		if res.Code != http.StatusNotFound {
-			return
+// Kick looks for an unknown viewer in the older processes, and blocks it here, where it would reconnect.
+func (o nodeOperator) Kick(ctx context.Context, id string, d time.Duration) (admission.ViewerStatus, error) {
+	viewer, err := o.gate.Kick(ctx, id, d)
+	if err == nil {
+		return viewer, nil
+	}
+	req := adminRequest{http.MethodDelete, "/viewers/" + id, url.Values{"for": {d.String()}}.Encode()}
+	for _, p := range o.older {
+		if result, ok := askOlderGate[admission.KickResult](ctx, p, req); ok {
+			p.copyBlocks(o.gate)
+			return result.Expelled, nil
 		}
-		old, _ := callProcess[api.Response](r.Context(), p, admissionRequest, requestOf(r))
-		if old.Code == http.StatusOK {
-			*res = old
-			p.copyBlocks(a.Gate)
-		}
 	}
+	return viewer, err
 }
 
-func (a admissionPart) block(r *http.Request, _ *api.Response) {
-	for _, p := range a.older {
-		callProcess[api.Response](r.Context(), p, admissionRequest, requestOf(r))
+func (o nodeOperator) Block(ctx context.Context, v admission.ViewerStatus, d time.Duration) error {
+	err := o.gate.Block(ctx, v, d)
+	req := adminRequest{http.MethodPut, "/blocks", admission.BlockQuery(v, d).Encode()}
+	for _, p := range o.older {
+		callProcess[adminResponse](ctx, p, admissionRequest, req)
 	}
+	return err
 }
 
-func (a admissionPart) syncBans(_ *http.Request, res *api.Response) {
-	if res.Code != http.StatusOK {
-		return
+func (o nodeOperator) Ban(p netip.Prefix, d time.Duration) (until time.Time, err error) {
+	until, err = o.gate.Ban(p, d)
+	if err != nil {
+		return until, err
 	}
-	if err := a.onBan(); err != nil {
-		res.Body = nil
-		http.Error(res, err.Error(), http.StatusInternalServerError)
-	}
+	return until, o.onBan(p)
 }
 
-// An adminRequest is a request to the admin routes of admission control in an older process.
+func (o nodeOperator) LiftBan(address string) (lifted string, err error) {
+	lifted, err = o.gate.LiftBan(address)
+	if err != nil {
+		return "", err
+	}
+	p, _ := addresses.ParseBan(address) // the gate has validated it
+	return lifted, o.onBan(p)
+}
+
+// routeAdmissionControl opens to other edges those routes of admission control that they need to cover the cluster.
+func routeAdmissionControl(peers *cluster.Cluster, routes http.Handler, changes *changeGate) {
+	for _, pattern := range []string{
+		"GET /admission/viewers", "DELETE /admission/viewers/{id}",
+		"GET /admission/bans", "DELETE /admission/bans/{address...}",
+		"GET /admission/blocks", "DELETE /admission/blocks/{address...}",
+	} {
+		peers.HandleControl(pattern, changes.wrap(routes))
+	}
+	// Another edge sends this once, so it passes a frozen gate. The new process copies the blocks again.
+	peers.HandleControl("PUT /admission/blocks", routes)
+}
+
+// An adminRequest is a request to the routes of admission control in an older process.
 type adminRequest struct{ Method, Path, Query string }
 
-func requestOf(r *http.Request) adminRequest {
-	return adminRequest{r.Method, r.URL.Path, r.URL.RawQuery}
+// askOlderGate sends req to an older process, and decodes the response if that is a success.
+func askOlderGate[R any](ctx context.Context, p *olderProcess, req adminRequest) (result R, ok bool) {
+	res, _ := callProcess[adminResponse](ctx, p, admissionRequest, req)
+	ok = res.Code == http.StatusOK && json.Unmarshal(res.Body, &result) == nil
+	return result, ok
+}
+
+// serveNewerGate serves admissionRequest.
+func (n *Node) serveNewerGate(r adminRequest) *adminResponse {
+	res := &adminResponse{Code: http.StatusOK, Headers: http.Header{}}
+	req := &http.Request{Method: r.Method, URL: &url.URL{Path: r.Path, RawQuery: r.Query}}
+	n.admission.Routes(n.admission).ServeHTTP(res, req)
+	return res
+}
+
+// An adminResponse is an in-memory [http.ResponseWriter]. Its JSON form is shared with other releases.
+type adminResponse struct {
+	Code    int
+	Headers http.Header
+	Body    []byte
+}
+
+func (r *adminResponse) Header() http.Header  { return r.Headers }
+func (r *adminResponse) WriteHeader(code int) { r.Code = code }
+
+func (r *adminResponse) Write(b []byte) (int, error) {
+	r.Body = append(r.Body, b...)
+	return len(b), nil
 }

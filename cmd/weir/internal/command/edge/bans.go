@@ -1,8 +1,10 @@
 package edge
 
 import (
+	"encoding/json"
 	"maps"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,6 +23,25 @@ type banSet = map[netip.Prefix]time.Time
 // syncBans follows each change of the manual bans.
 func (n *Node) syncBans() error {
 	return syncMap(n, n.admission.ManualBans, setBansRequest, state.Bans)
+}
+
+// syncBan is like syncBans if only the ban of p has changed. A new ban usually takes constant time.
+func (n *Node) syncBan(p netip.Prefix) error {
+	if n.appendBan(p) {
+		return nil
+	}
+	return n.syncBans()
+}
+
+func (n *Node) appendBan(p netip.Prefix) bool {
+	n.syncMu.Lock()
+	defer n.syncMu.Unlock()
+	until, isBanned := n.admission.ManualBan(p)
+	if !isBanned || len(n.older.running()) > 0 { // they take only whole sets
+		return false
+	}
+	object, err := json.MarshalIndent(banSet{p: until}, "", "  ")
+	return n.store.IsDisabled() || (err == nil && n.store.Extend(state.Bans, object))
 }
 
 // replaceBans makes bans the only manual bans, and disconnects their viewers.
@@ -47,6 +68,9 @@ func (n *Node) applySharedBans(changed []replicated.Entry) {
 		return
 	}
 	n.admission.UpdateBans(bans)
+	if len(bans) == 1 && n.appendBan(slices.Collect(maps.Keys(bans))[0]) {
+		return
+	}
 	if err := n.syncBans(); err != nil {
 		n.log.Warn("cannot store the bans of this edge", zap.Error(err))
 	}

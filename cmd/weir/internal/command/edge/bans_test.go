@@ -19,7 +19,7 @@ func TestBansSurviveRestart(t *testing.T) {
 		config := "source-file: " + filepath.Join(t.TempDir(), "sources") + cluster
 		n, _ := newReloadableNode(t, config)
 		wantResponse(t, callAdmin(n, "PUT", "/api/v1/bans/192.0.2.1", ""), 204, "")
-		wantResponse(t, callAdmin(n, "PUT", "/admission/bans/2001:db8::/32?for=1h", ""), 200, "")
+		wantResponse(t, callAdmin(n, "PUT", "/api/v1/bans/2001:db8::/32?for=1h&scope=node", ""), 204, "")
 		wantResponse(t, callAdmin(n, "PUT", "/api/v1/bans/192.0.2.2", ""), 204, "")
 		wantResponse(t, callAdmin(n, "DELETE", "/api/v1/bans/192.0.2.2", ""), 204, "")
 		want := callAdmin(n, "GET", "/api/v1/bans", "").Body.String()
@@ -50,4 +50,12 @@ func TestInvalidBansFileIsAnError(t *testing.T) {
 	if err == nil || !strings.Contains(err.Error(), "sources.bans") {
 		t.Errorf("New: %v", err)
 	}
+}
+
+func TestInvalidBanChangesNothing(t *testing.T) {
+	n, _ := newReloadableNode(t, "")
+	for _, ban := range []string{"0.0.0.0/0", "::ffff:0.0.0.0/96", "cam.example", "10.0.0.1?for=0s", "10.0.0.1?for=long"} {
+		wantResponse(t, callAdmin(n, "PUT", "/api/v1/bans/"+ban, ""), 400, "")
+	}
+	wantResponse(t, callAdmin(n, "GET", "/api/v1/bans", ""), 200, `"total":0`)
 }

@@ -17,8 +17,8 @@ func TestFrozenAPIRefusesChanges(t *testing.T) {
 	}
 	for _, route := range [][2]string{
 		{"PUT", "/api/v1/sources/a"}, {"PATCH", "/api/v1/node"}, {"DELETE", "/api/v1/publishers/1"},
-		{"PUT", "/log/level"}, {"PUT", "/sources/a"}, {"PUT", "/origins/drain/a"}, {"PURGE", "/cache/purge"},
-		{"PUT", "/admission/bans/192.0.2.1"}, {"DELETE", "/admission/viewers/1"}, {"POST", "/config/reload"},
+		{"PATCH", "/api/v1/origins/a"}, {"POST", "/api/v1/cache/purge"}, {"POST", "/api/v1/config/reload"},
+		{"PUT", "/api/v1/bans/192.0.2.1"}, {"DELETE", "/admission/bans/192.0.2.1"}, {"DELETE", "/admission/viewers/1"},
 	} {
 		if w := callAdmin(n, route[0], route[1], ""); w.Code != 503 || w.Header().Get("Retry-After") == "" {
 			t.Errorf("%s: %d, %v", route, w.Code, w.Header())
@@ -29,18 +29,15 @@ func TestFrozenAPIRefusesChanges(t *testing.T) {
 	wantResponse(t, callAdmin(n, "PUT", "/api/v1/bans/192.0.2.1", ""), 204, "")
 }
 
-// A running change, with the routes that it calls, finishes before the freeze. One that hangs fails the upgrade.
+// A running change finishes before the freeze. One that hangs fails the upgrade.
 func TestFreezeWaitsForRunningChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		g, finish, w := newChangeGate(), make(chan struct{}), httptest.NewRecorder()
-		inner := g.wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(201) }))
-		outer := g.wrap(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		change := g.wrap(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			<-finish
-			inner.ServeHTTP(w, r)
+			w.WriteHeader(201)
 		}))
-		go outer.ServeHTTP(w, httptest.NewRequest("PUT", "/", nil))
-		synctest.Wait() // it is held back
-		g.open()
+		go change.ServeHTTP(w, httptest.NewRequest("PUT", "/", nil))
 		synctest.Wait()
 		if g.freeze() == nil {
 			t.Fatal("frozen while a change runs")

@@ -108,7 +108,7 @@ func (n *Node) peerAddrMatcher() func(netip.Addr) bool {
 	return func(a netip.Addr) bool { return (*known.Load())[a] }
 }
 
-// advertiseListeners announces the node's viewer listeners to the cluster. Edges of older releases connect to them.
+// advertiseListeners announces the node's viewer listeners to the cluster.
 func (n *Node) advertiseListeners() error {
 	if n.Peers == nil {
 		return nil

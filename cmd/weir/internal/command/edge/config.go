@@ -5,6 +5,7 @@ import (
 	"flag"
 	"fmt"
 	"maps"
+	"os"
 	"slices"
 	"strings"
 
@@ -75,7 +76,7 @@ func NewCustomConfig(name string, custom cli.Modes) *Config {
 	c.modeBuilders = declareModes(fs, custom)
 	fs.StringVar(&c.mode, "mode", strings.Join(defaultModes, ","),
 		"comma-separated `modes`, tried in order until one handles the request")
-	fs.StringVar(&c.sourceFile, "splitter.source-file", "", "`file` that stores the sources added through the "+
+	fs.StringVar(&c.sourceFile, "source-file", "", "`file` that stores the sources added through the "+
 		"admin API, passwords included; pushes, ladders, bans, keys and revocations go to FILE.pushes and so on. "+
 		"Each edge needs its own. The default is in systemd's state directory, or else below $XDG_STATE_HOME/weir. "+
 		"An explicitly empty value keeps nothing")
@@ -108,17 +109,20 @@ func (c *Config) validate() error {
 	errs := []error{
 		c.Front.Validate(), c.Admission.Validate(), c.Origins.Validate(), c.cluster.Validate(), c.vod.Validate(),
 		c.access.Validate(), c.webhooks.Validate(), c.lists.Validate(), c.validateSourceFile(),
+		c.ValidateEnv(os.Environ()), c.rules.Validate(), c.validateCredentialRules(), c.validatePassphrasePaths(),
 		splitter.CheckLadders(c.Flags, c.Origins.Sources),
 		splitter.CheckTimeshift(c.Flags, c.Origins.Sources, c.lists.Limited()),
 	}
 	if len(c.modeChain()) == 0 {
 		errs = append(errs, errors.New("-mode is empty: name at least one mode"))
 	}
-	if paths := c.Origins.NonRelayableSources(); len(paths) > 0 && !slices.Contains(c.modeChain(), "splitter") {
-		errs = append(errs, fmt.Errorf("-source %s: a non-RTSP source needs splitter in -mode", paths[0]))
-	}
-	if c.Origins.HasRTMPOrigin() && !slices.Contains(c.modeChain(), "splitter") {
-		errs = append(errs, errors.New("-origin: an RTMP origin needs splitter in -mode"))
+	if !slices.Contains(c.modeChain(), "splitter") {
+		if paths := c.Origins.NonRelayableSources(); len(paths) > 0 {
+			errs = append(errs, fmt.Errorf("-source %s: a non-RTSP source needs splitter in -mode", paths[0]))
+		}
+		if c.Origins.HasRTMPOrigin() {
+			errs = append(errs, errors.New("-origin: an RTMP origin needs splitter in -mode"))
+		}
 	}
 	if splitter.ForwardsPublishers(c.Flags) && !c.Origins.HasRTMPOrigin() && c.cluster.Off() {
 		errs = append(errs, errors.New("-publish: #origin needs an -origin with rtmp:// or rtmps://"))

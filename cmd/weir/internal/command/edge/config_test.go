@@ -51,9 +51,9 @@ func TestConfigKeepsValuesVerbatim(t *testing.T) {
 	f(`admin.token: "yes "`, "admin.token", "yes ")
 	f("admin.token: |-\n  two\n  lines", "admin.token", "two\nlines")
 	f("admission.cluster: off", "admission.cluster", "off")
-	f("admission.hook-open: yes", "admission.hook-open", "true")
-	f("admission.viewers: 1_000", "admission.viewers", "1000")
-	f("admission.viewers: 1e3", "admission.viewers", "1000")
+	f("admission.hook-fail-open: yes", "admission.hook-fail-open", "true")
+	f("admission.max-viewers: 1_000", "admission.max-viewers", "1000")
+	f("admission.max-viewers: 1e3", "admission.max-viewers", "1000")
 	f("admission.rate: 1.50", "admission.rate", "1.5")
 	f("splitter.linger: 0", "splitter.linger", "0s")
 	f("http:", "http", "")
@@ -85,7 +85,7 @@ func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f("origin: http://a\nWEIR_ORIGIN: http://b", "origin", "http://a http://b")
 	f("admission.deny: 127.0.0.1\nadmission.deny: 192.0.2.0/24", "admission.deny", "127.0.0.1,192.0.2.0/24")
 	f("admission: {deny: 127.0.0.1}\nadmission:\n  deny: [192.0.2.0/24]", "admission.deny", "127.0.0.1,192.0.2.0/24")
-	f("front.forwarded: [10.0.0.1, 10.0.0.2]", "front.forwarded", "10.0.0.1/32,10.0.0.2/32")
+	f("trusted-proxies: [10.0.0.1, 10.0.0.2]", "trusted-proxies", "10.0.0.1/32,10.0.0.2/32")
 	f("mode: [cache, passthrough]", "mode", "cache,passthrough")
 	f("mode: cache\nmode: passthrough", "mode", "cache,passthrough")
 	f("mode: [cache]", "mode", "cache")
@@ -93,19 +93,18 @@ func TestConfigCollectsRepeatedKeys(t *testing.T) {
 	f("admission.jwt-algorithms: [RS256, ES256]", "admission.jwt-algorithms", "RS256,ES256")
 	f("cache.ignore-query: [a, b]", "cache.ignore-query", "a,b")
 	f("origin.failover: [live, vod]", "origin.failover", "live,vod")
-	f("splitter.groups: [239.1.0.0/16, 239.2.0.0/16#interface=eth1]", "splitter.groups",
+	f("udpxy: [239.1.0.0/16, 239.2.0.0/16#interface=eth1]", "udpxy",
 		"239.1.0.0/16,239.2.0.0/16#interface=eth1")
-	f("splitter.window: [2m, 1GiB]", "splitter.window", "2m0s,1GiB")
+	f("vod.rtsp-buffer: [2m, 1GiB]", "vod.rtsp-buffer", "2m0s,1GiB")
 	f("http: :1\nhttp: :1", "http", ":1")
 	f("http: [':1']", "http", ":1")
-	f("origin: &o http://a\nsplitter.source: /x=rtsp://a\nadmission.hook: *o", "admission.hook", "http://a")
-	f("admission: {<<: {viewers: 3, rate: 2}, viewers: 4}", "admission.viewers", "4")
-	f("admission: {viewers: 4, <<: [{viewers: 3}, {rate: 2}]}", "admission.rate", "2")
-	f("admission: {<<: [{viewers: 3}, {viewers: 4}]}", "admission.viewers", "3")
+	f("origin: &o http://a\nsource: /x=rtsp://a\nadmission.hook: *o", "admission.hook", "http://a")
+	f("admission: {<<: {max-viewers: 3, rate: 2}, max-viewers: 4}", "admission.max-viewers", "4")
+	f("admission: {max-viewers: 4, <<: [{max-viewers: 3}, {rate: 2}]}", "admission.rate", "2")
+	f("admission: {<<: [{max-viewers: 3}, {max-viewers: 4}]}", "admission.max-viewers", "3")
 }
 
-// A single-valued flag takes the last value, and only the first YAML document is read. The warning about that reveals
-// no value.
+// A single-valued flag takes the last value. The warning about that reveals no value.
 func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 	f := func(text, flag, want, warning string) {
 		t.Helper()
@@ -131,8 +130,7 @@ func TestConfigWarnsOfIgnoredValues(t *testing.T) {
 	f("admission.realm: 'a\u00a0'", "admission.realm", "a\u00a0", "")
 	f("http: :1\nhttp: :1", "http", ":1", "")
 	f("http: :1\n<<: {http: ':2'}", "http", ":1", "")
-	f("http: :1\n---\nhttp: :2", "http", ":1", "only the first YAML document")
-	f("http: :1\n---\na: b\nc: [hush", "http", ":1", "only the first YAML document")
+	f("---\nhttp: :1\n...\n--- {}\n", "http", ":1", "")
 	f("http: :1\n---\n# no more\n", "http", ":1", "")
 }
 
@@ -163,14 +161,14 @@ func TestConfigErrorsHideSecrets(t *testing.T) {
 	f("http: :1\nadmin.token: &hush", "line 2: a value that begins with & must be quoted")
 	f("http: :1\nadmin.token: *hush", "line 2: a value that begins with * must be quoted")
 	f("admission.tokens: [*hush]", "line 1: a value that begins with * must be quoted")
-	f("splitter.source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door",
-		`line 2: splitter.source is a map; write each entry as "/PATH: URL"`)
+	f("source:\n  rtsp://me:hush@10.0.0.9/stream1: /cam/door",
+		`line 2: source is a map; write each entry as "/PATH: URL"`)
 	f("rtsp://me:hush@10.0.0.9/stream1: /cam/door", "line 1: the text before the colon is not an option name")
 	f("admin.token: {hush}", "line 1: admin.token cannot have nested keys")
 	f("admin.tokn: 1", `unknown option "admin.tokn": did you mean admin.token?`)
 	f("http: :1\nno.such: 1", "line 2", `unknown option "no.such"`)
 	f("\nsplitter.linger: 10", "line 2: -splitter.linger 10: missing unit")
-	f("http: :1\nno.such: 1\nadmission.viewers: many", "weir.yaml: line 2: ",
+	f("http: :1\nno.such: 1\nadmission.max-viewers: many", "weir.yaml: line 2: ",
 		"weir.yaml: line 3: -admission.max-viewers: must be a whole number")
 	f("origin:http://a", "line 1: must be KEY: VALUE")
 	f("# caf\xe9\nhttp: :1", "line 1 is not valid UTF-8")
@@ -198,27 +196,23 @@ func TestCommandLineOverridesFile(t *testing.T) {
 	}
 }
 
-func TestAliasesMixWithReleasedNames(t *testing.T) {
-	f := func(text, flag, want string, args ...string) {
+func TestSourcesOfFlagTakePrecedence(t *testing.T) {
+	f := func(text, want string, args ...string) {
 		t.Helper()
 		c, err := parseConfigText(t, text, args...)
-		if got := c.Flags.Lookup(flag).Value.String(); err != nil || got != want {
-			t.Errorf("%q %q: -%s is %q, %v; want %q", text, args, flag, got, err, want)
+		if got := c.Flags.Lookup("trusted-proxies").Value.String(); err != nil || got != want {
+			t.Errorf("%q %q: -trusted-proxies is %q, %v; want %q", text, args, got, err, want)
 		}
 		if unknown := c.UnknownEnvVars(os.Environ()); slices.Contains(unknown, "WEIR_TRUSTED_PROXIES") {
 			t.Errorf("unknown variables: %q", unknown)
 		}
 	}
 	const a, b, both = "10.0.0.1/32", "10.0.0.2/32", "10.0.0.1/32,10.0.0.2/32"
-	f("", "front.forwarded", both, "-trusted-proxies", a, "-front.forwarded", b)
-	f("trusted-proxies: "+a+"\nfront: {forwarded: "+b+"}", "front.forwarded", both)
-	f("WEIR_TRUSTED_PROXIES: "+a, "front.forwarded", a)
-	f("front.forwarded: "+a, "front.forwarded", b, "-trusted-proxies", b)
-	f("trusted-proxies: "+a, "front.forwarded", b, "-front.forwarded", b)
-	f("drain: {notice: 1s, delay: 2s}", "drain.notice", "2s")
+	f("", both, "-trusted-proxies", a, "-trusted-proxies", b)
+	f("trusted-proxies: "+a+"\ntrusted-proxies: "+b, both)
+	f("WEIR_TRUSTED_PROXIES: "+a, a)
+	f("trusted-proxies: "+a, b, "-trusted-proxies", b)
 	t.Setenv("WEIR_TRUSTED_PROXIES", a)
-	f("front.forwarded: "+b, "front.forwarded", a)
-	f("", "front.forwarded", b, "-front.forwarded", b)
-	t.Setenv("WEIR_FRONT_FORWARDED", b)
-	f("", "front.forwarded", both)
+	f("trusted-proxies: "+b, a)
+	f("", b, "-trusted-proxies", b)
 }

@@ -84,17 +84,12 @@ func CommentedConfig(fs *flag.FlagSet) string {
 	var b strings.Builder
 	_, origins := flag.UnquoteUsage(fs.Lookup("origin"))
 	b.WriteString(configHeader + wrapComment(origins) + configExample)
-	var names []string
 	fs.VisitAll(func(f *flag.Flag) {
 		if !slices.Contains(unlistedFlags, f.Name) {
-			names = append(names, f.Name)
+			_, text := flag.UnquoteUsage(f)
+			fmt.Fprintf(&b, "\n%s#%s: %s\n", wrapComment(text), f.Name, yamlValue(f, f.DefValue))
 		}
 	})
-	for _, name := range cli.PreferredNames(names) {
-		f := cli.Lookup(fs, name)
-		_, text := flag.UnquoteUsage(f)
-		fmt.Fprintf(&b, "\n%s#%s: %s\n", wrapComment(cli.PreferAliases(text)), name, yamlValue(f, f.DefValue))
-	}
 	return b.String()
 }
 

@@ -14,14 +14,14 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 	urlFields := func(name string) []cli.SchemaField { return cli.URLFields(optionsOf(fs, name)) }
 	return map[string]*cli.YAMLFlagSchema{
 		"origin": {TargetKey: "url", ExpandsAuthority: true, Fields: urlFields("origin")},
-		"splitter.source": {
+		"source": {
 			Path: cli.EscapedPath, TargetKey: "url", ExpandsAuthority: true,
-			Fields: urlFields("splitter.source"),
+			Fields: urlFields("source"),
 		},
 		"m3u": {Path: cli.EscapedPath, TargetKey: "url", Fields: urlFields("m3u")},
-		"splitter.title": {
+		"vod": {
 			Path: cli.LiteralPath, TargetKey: "url",
-			Fields: urlFields("splitter.title"),
+			Fields: urlFields("vod"),
 		},
 		"abr":              {Path: cli.EscapedPath, TargetKey: "members", JoinsTargets: true},
 		"timeshift":        {Path: cli.EscapedPath, TargetKey: "window"},
@@ -33,10 +33,10 @@ func structuredFlags(fs *flag.FlagSet) map[string]*cli.YAMLFlagSchema {
 		},
 		"rule":           {Path: cli.EscapedPath, HasOnlyOptions: true, Fields: fields("rule")},
 		"srt.passphrase": {Path: cli.EscapedPath, TargetKey: "passphrase"},
-		"splitter.channel": {
-			Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: fields("splitter.channel"),
+		"channel": {
+			Path: cli.LiteralPath, TargetKey: "file", ListKey: "assets", Fields: fields("channel"),
 		},
-		"splitter.push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: fields("splitter.push")},
+		"push": {Path: cli.EscapedPath, TargetKey: "url", RepeatsPath: true, Fields: fields("push")},
 	}
 }
 

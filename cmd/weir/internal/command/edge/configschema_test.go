@@ -35,7 +35,7 @@ func TestStructuredSources(t *testing.T) {
 		}
 	}
 	f("source:\n  /a: rtsp://a/1#always\n  b: rtsp://b", "/a=rtsp://a/1#always", "/b=rtsp://b")
-	f("splitter:\n  source:\n    /a: rtsp://a\n  linger: 1s", "/a=rtsp://a")
+	f("source:\n  /a: rtsp://a\nsplitter:\n  linger: 1s", "/a=rtsp://a")
 	f("source:\n- /a=rtsp://a\n- /b: rtsp://b\n- {path: /c, url: rtsp://c, always: yes}",
 		"/a=rtsp://a", "/b=rtsp://b", "/c=rtsp://c#always")
 	f("source: {/a: {url: rtsp://a#max=2, always: off, name: ~, backups: []}}", "/a=rtsp://a#max=2")
@@ -95,7 +95,7 @@ source:
 		t.Errorf("got  %+v\nwant %+v", got, want)
 	}
 	keys := []string{"url"}
-	for _, f := range NewConfig("weir").Schemas["splitter.source"].Fields {
+	for _, f := range NewConfig("weir").Schemas["source"].Fields {
 		keys = append(keys, f.Key)
 	}
 	for _, f := range reflect.VisibleFields(reflect.TypeFor[source.Config]()) {
@@ -147,11 +147,11 @@ push:
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}
-	f(c.vod.Titles, "/vod/*=http://a/My%20Videos/*_{720,1080}.mp4",
+	f(c.vod.Mounts, "/vod/*=http://a/My%20Videos/*_{720,1080}.mp4",
 		"/my show=http://u:p%40@a/show.mp4#mode=near,every=2m")
 	f(c.vod.Channels, "/tv/my one="+list, "/tv/two="+list, "/tv/my three="+list,
 		"/tv/four=#asset=%2Fvod%2Fa%20b,asset=%2Fvod%2Fc,asset=%2Fvod%2Fc", "/tv/five=#asset=%2Fvod%2Fc")
-	f([]string{c.Flags.Lookup("splitter.push").Value.String()},
+	f([]string{c.Flags.Lookup("push").Value.String()},
 		"/my%20cam=rtp://239.1.1.1:5004#name=A%2C%20B,ttl=4,plain /my tv=udp://239.1.1.2:5004#name=My TV")
 	if c.vod.Memory != 1<<30 {
 		t.Errorf("vod.memory is %v", c.vod.Memory)
@@ -263,15 +263,15 @@ func TestReferences(t *testing.T) {
 	}
 }
 
-// Without the expand key, whatever was valid with a literal "${" keeps its meaning.
+// Without the expand key, a "${" is literal, unless it is in a secret of the edge.
 func TestLiteralReferences(t *testing.T) {
 	t.Setenv("X", "expanded")
-	const text = "admin.token: a${X}\nsource: /a=http://a/${X}?u=http://u:${X}@b#header=K:$${X}\n" +
+	const text = "admission.realm: a${X}\nsource: /a=http://a/${X}?u=http://u:${X}@b#header=K:$${X}\n" +
 		"vod: /v=http://u:${X}@a/v.mp4\n"
 	for extra, warnings := range map[string]int{"": 3, "expand: false": 0} {
 		c := validConfig(t, text+extra)
-		got := fmt.Sprintf("admin.token: %s\nsource: %s\nvod: %s\n", c.Flags.Lookup("admin.token").Value,
-			c.Origins.Sources[0], c.vod.Titles[0])
+		got := fmt.Sprintf("admission.realm: %s\nsource: %s\nvod: %s\n", c.Flags.Lookup("admission.realm").Value,
+			c.Origins.Sources[0], c.vod.Mounts[0])
 		if got != text || len(c.Ignored) != warnings {
 			t.Errorf("%q: got\n%swith the warnings %q", extra, got, c.Ignored)
 		}
@@ -282,8 +282,8 @@ func TestSampleConfigurationHasValidExamples(t *testing.T) {
 	t.Setenv("CAM_PASSWORD", "hush")
 	sample := CommentedConfig(NewConfig("weir").Flags)
 	c := validConfig(t, strings.ReplaceAll(sample, "\n#   ", "\n"))
-	if len(c.Origins.Sources) != 2 || len(c.Origins.Origins) != 1 || len(c.vod.Titles) != 1 {
-		t.Errorf("sources %q, origins %q, VOD %q", c.Origins.Sources, c.Origins.Origins, c.vod.Titles)
+	if len(c.Origins.Sources) != 2 || len(c.Origins.Origins) != 1 || len(c.vod.Mounts) != 1 {
+		t.Errorf("sources %q, origins %q, VOD %q", c.Origins.Sources, c.Origins.Origins, c.vod.Mounts)
 	}
 }
 
@@ -318,10 +318,10 @@ func TestPublishAsAMap(t *testing.T) {
 func TestEveryKeyTakesAPathWithASpace(t *testing.T) {
 	inDirWithFiles(t)
 	for flag, entry := range map[string]string{
-		"splitter.source":     "PATH: rtsp://h/a",
-		"splitter.title":      "PATH: {url: 'http://h/a.mp4', subtitles: [en+de, pt br]}",
-		"splitter.channel":    "PATH: [/vod/my film]",
-		"splitter.push":       "PATH: rtmp://h/app/key",
+		"source":              "PATH: rtsp://h/a",
+		"vod":                 "PATH: {url: 'http://h/a.mp4', subtitles: [en+de, pt br]}",
+		"channel":             "PATH: [/vod/my film]",
+		"push":                "PATH: rtmp://h/app/key",
 		"m3u":                 "PATH: http://h/list",
 		"abr":                 "PATH: [PATH hi, PATH lo]",
 		"publish":             "PATH: {fallback: /vod/my slate}",

@@ -118,7 +118,7 @@ var flagPattern = regexp.MustCompile(`(?:^|\s)-([a-z][\w.-]*\w)`)
 // flagsIn returns the flags that an error message mentions.
 func (c *Config) flagsIn(text string) (names []string) {
 	for _, m := range flagPattern.FindAllStringSubmatch(text, -1) {
-		if f := cli.Lookup(c.Flags, m[1]); f != nil {
+		if f := c.Flags.Lookup(m[1]); f != nil {
 			names = append(names, f.Name)
 		}
 	}

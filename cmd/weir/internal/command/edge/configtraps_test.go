@@ -11,7 +11,6 @@ import (
 	"strings"
 	"testing"
 
-	"weir/cmd/weir/internal/cli"
 	"weir/proxy/proxytest"
 )
 
@@ -31,7 +30,7 @@ func TestHiddenValuesAreReported(t *testing.T) {
 	f("origin: []", "", "-origin=http://b")
 	f("http: :80", "", "-http=:80")
 	t.Setenv("WEIR_ADMISSION_MAX_VIEWERS", "5")
-	f("admission: {viewers: 9}", "admission.max-viewers has no effect, because WEIR_ADMISSION_MAX_VIEWERS sets it")
+	f("admission: {max-viewers: 9}", "admission.max-viewers has no effect, because WEIR_ADMISSION_MAX_VIEWERS sets it")
 }
 
 func TestFalseMeansOff(t *testing.T) {
@@ -56,8 +55,8 @@ func TestFalseMeansOff(t *testing.T) {
 		f("rule", "rule: {/open/: {"+option+": WORD}}", "off", "false")
 	}
 	f("origin", "origin: [{url: 'http://a', probe: WORD}]", "off", "false")
-	f("splitter.source", "source: {/a: {url: 'rtsp://a', audio: [WORD]}}", "off", "false")
-	f("splitter.source", "source: {/a: {url: 'rtsp://a', name: WORD}}", `"false"`, "false")
+	f("source", "source: {/a: {url: 'rtsp://a', audio: [WORD]}}", "off", "false")
+	f("source", "source: {/a: {url: 'rtsp://a', name: WORD}}", `"false"`, "false")
 }
 
 // The chart rolls its pods for exactly the flags that do not reload.
@@ -69,10 +68,8 @@ func TestChartKnowsReloadableFlags(t *testing.T) {
 	}
 	reloads, restarts := pattern("reloads"), pattern("restarts")
 	NewConfig("weir").Flags.VisitAll(func(f *flag.Flag) {
-		for _, name := range append(cli.PreferredNames([]string{f.Name}), f.Name) {
-			if got := reloads.MatchString(name) && !restarts.MatchString(name); got != isReloadable(f.Name) {
-				t.Errorf("the chart takes %s for reloadable: %v", name, got)
-			}
+		if got := reloads.MatchString(f.Name) && !restarts.MatchString(f.Name); got != isReloadable(f.Name) {
+			t.Errorf("the chart takes %s for reloadable: %v", f.Name, got)
 		}
 	})
 }

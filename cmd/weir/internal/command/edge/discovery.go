@@ -208,9 +208,12 @@ func lostAgentAlerts(nodes []cluster.Node, servers func() []origin.OriginStatus,
 		isInRotation := func(o origin.OriginStatus) bool {
 			return o.Agent == n.Name && o.Word == "silent" && o.State != health.Down
 		}
-		if n.Role == cluster.Origin && isLost && slices.ContainsFunc(servers(), isInRotation) {
+		if n.Role != cluster.Origin || !isLost {
+			continue
+		}
+		if i := slices.IndexFunc(servers(), isInRotation); i >= 0 {
 			all = append(all, alert.Alert{
-				Kind: alert.AgentLost, Subject: n.Name, Since: n.Since,
+				Kind: alert.AgentLost, Subject: n.Name, Origin: servers()[i].Name, Since: n.Since,
 				Message: "agent " + n.Name + " has crashed or is unreachable; start it before an edge restarts and " +
 					"forgets its origin",
 			})

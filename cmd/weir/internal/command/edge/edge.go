@@ -51,14 +51,14 @@ func Serve(ctx context.Context, in cli.CommandInvocation) (err error) {
 	if idle {
 		log.Warn("nothing is configured; try weir -origin rtsp://HOST, weir demo or weir -h")
 	}
-	if unknown := c.UnknownEnvVars(os.Environ()); len(unknown) > 0 {
-		log.Warn("ignoring environment variables that match no flag", zap.Strings("environment", unknown))
-	}
 	c.setLocalPaths()
 	c.logWarnings(log)
 	n, err := New(c, log, level)
 	if err != nil {
 		return err
+	}
+	if unknown := c.UnknownEnvVars(os.Environ()); len(unknown) > 0 {
+		log.Warn("ignoring environment variables that match no flag", zap.Strings("environment", unknown))
 	}
 	if !slices.Contains(c.modeChain(), "cache") { // which sets a limit that leaves room for its RAM tier
 		service.LimitHeap()

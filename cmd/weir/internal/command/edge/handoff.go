@@ -31,7 +31,8 @@ import (
 // A streamHandoffEndpoint is where the old process serves its live streams to the new one.
 type streamHandoffEndpoint struct {
 	Addr, Secret string
-	CanYield     bool // the process gives up a pull that another edge has taken over; older releases do not
+	CanYield     bool // always true, since 9a18b80e checks it
+	AwaitsMoves  bool // see proxy.Link.AwaitsMove; false in releases that wait only for recorded streams and ladders
 }
 
 const (
@@ -74,7 +75,9 @@ func (n *Node) newHandoffServer() (*streamHandoffServer, error) {
 		return nil, fmt.Errorf("listen for the other processes of an upgrade: %w", err)
 	}
 	s := &streamHandoffServer{Listener: l, handlers: n.handoffHandlers(), older: n.older, log: n.log}
-	s.streamHandoffEndpoint = streamHandoffEndpoint{Addr: l.Addr().String(), Secret: rand.Text(), CanYield: true}
+	s.streamHandoffEndpoint = streamHandoffEndpoint{
+		Addr: l.Addr().String(), Secret: rand.Text(), CanYield: true, AwaitsMoves: true,
+	}
 	s.handlers[exitRequest] = func(io.Reader, io.Writer) error { <-n.drained; return nil }
 	if n.splitter != nil {
 		s.mode = n.splitter
@@ -192,7 +195,7 @@ func (p *olderProcess) dialStream(ctx context.Context, path string) *proxy.Link 
 	}
 	return &proxy.Link{
 		Conn: c, URL: &url.URL{Scheme: "rtsp", Host: p.Addr, Path: path}, Origin: p.origin,
-		Mark: "borrowed", Own: true, Leave: p.exiting, Fail: func(error) {},
+		Mark: "borrowed", Own: true, Leave: p.exiting, AwaitsMove: p.AwaitsMoves, Fail: func(error) {},
 	}
 }
 

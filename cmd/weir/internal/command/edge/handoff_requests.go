@@ -6,13 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/http"
-	"net/url"
 	"sync"
 	"time"
 
 	"weir/admission"
-	"weir/cmd/weir/internal/node/api"
 )
 
 // These requests take the place of a path on a handoff connection, and are followed by a line with a JSON argument. The
@@ -28,10 +25,11 @@ const (
 	setDrainsRequest   = "drains"     // replaces the drains that hold at every edge
 	sessionsRequest    = "sessions"   // the sessions at each origin
 	blocksRequest      = "blocks"     // the blocks of kicked viewers
-	admissionRequest   = "admission"  // an adminRequest, and its api.Response
+	admissionRequest   = "admission"  // an adminRequest, and its adminResponse
 	listsRequest       = "lists"      // the channel lists
 	uplinkRequest      = "uplink"     // see uplink.Sibling.Exchange
 	thumbnailsRequest  = "thumbnails" // the thumbnails of the sources
+	verdictsRequest    = "verdicts"   // those of the cache, in a format of its own
 	sourceRequest      = "source"     // the target of the source at a path
 	successorRequest   = "successor"  // a successorIntroduction, and the IDs of the streams that the process pulls
 
@@ -71,10 +69,7 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 		sessionsRequest:    withResult(n.reloader.origins.Sessions),
 		setBansRequest:     withArgument(func(bans banSet) (_ struct{}) { n.replaceBans(bans); return }),
 		mergeTokensRequest: withArgument(func(t tokenSet) (_ struct{}) { n.admission.MergeTokens(t); return }),
-		admissionRequest: withArgument(func(r adminRequest) *api.Response {
-			req := &http.Request{Method: r.Method, URL: &url.URL{Path: r.Path, RawQuery: r.Query}}
-			return api.Record(n.admission.Admin(), req)
-		}),
+		admissionRequest:   withArgument(n.serveNewerGate),
 	}
 	if n.splitter != nil {
 		handlers[thumbnailsRequest] = withResult(n.splitter.Thumbnails)
@@ -86,6 +81,9 @@ func (n *Node) handoffHandlers() map[string]handoffHandler {
 			n.successor.set(in)
 			return n.splitter.OwnPulls()
 		})
+	}
+	if n.cache != nil {
+		handlers[verdictsRequest] = func(_ io.Reader, out io.Writer) error { return n.cache.ExportVerdicts(out) }
 	}
 	if n.peerUpstream != nil {
 		addClusterHandlers(handlers, n.peerUpstream)

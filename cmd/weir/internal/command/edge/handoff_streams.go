@@ -22,8 +22,6 @@ type streamHandoffUpstream struct {
 	hasSameSource func(ctx context.Context, p *olderProcess, path string) bool
 }
 
-var _ proxy.UpstreamWrapper = (*streamHandoffUpstream)(nil)
-
 // addHandoff lets a mode get live streams from the other processes of this node.
 func (n *Node) addHandoff(env *proxy.Env) {
 	if n.peerUpstream != nil {
@@ -42,9 +40,6 @@ func (n *Node) addHandoff(env *proxy.Env) {
 }
 
 func (n *Node) hasSameSource(ctx context.Context, p *olderProcess, path string) bool {
-	if p == n.older.newest() { // it may lack sourceRequest
-		return n.reloader.hasInitialSource(path)
-	}
 	target, ok := callProcess[string](ctx, p, sourceRequest, path)
 	return ok && target == n.reloader.currentTarget(path)
 }
@@ -71,12 +66,10 @@ func (p *olderProcess) watchExit() {
 	}
 }
 
-// Unwrap implements proxy.UpstreamWrapper.
-func (u *streamHandoffUpstream) Unwrap() proxy.Upstream { return u.Upstream }
-
 // DialRTSP implements proxy.Upstream.
 func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialRequest) (*proxy.Link, error) {
-	if w.Origin+w.Edge == "" && !w.Publish {
+	namesOlder := slices.ContainsFunc(u.older, func(p *olderProcess) bool { return p.origin == w.Origin }) // for a check
+	if (w.Origin+w.Edge == "" || namesOlder) && !w.Publish {
 		if link := u.dialOlder(ctx, w); link != nil {
 			return link, nil
 		}
@@ -86,13 +79,11 @@ func (u *streamHandoffUpstream) DialRTSP(ctx context.Context, w proxy.DialReques
 
 // dialOlder returns a link to the newest of the older processes that has the stream, or nil.
 func (u *streamHandoffUpstream) dialOlder(ctx context.Context, w proxy.DialRequest) *proxy.Link {
-	keepsSessions := func(p *olderProcess) bool { return !p.CanYield && !p.isGone.Load() }
-	for i, p := range slices.Backward(u.older) {
+	for _, p := range slices.Backward(u.older) {
 		if slices.Contains(w.Avoid, p.origin) || p.isGone.Load() || !u.hasSameSource(ctx, p, w.Path) {
 			continue
 		}
 		if link := p.borrow(ctx, w.Path); link != nil {
-			link.IsPinned = slices.ContainsFunc(u.older[:i+1], keepsSessions) // p may relay an older one's pull
 			return link
 		}
 	}

@@ -63,6 +63,12 @@ var errSuccessorUnavailable = errors.New("the new process does not serve the req
 // HasSuccessor reports whether this process has been upgraded, and a newer one runs.
 func (s *successorSlot) HasSuccessor() bool { return s.get() != nil }
 
+// SuccessorMovesAll implements [proxy.Successor]. It is false after a rollback to a release that does not.
+func (s *successorSlot) SuccessorMovesAll() bool {
+	p := s.get()
+	return p != nil && p.AwaitsMoves
+}
+
 // HolderAtSuccessor returns the best claim to a stream that the newest process has reported.
 func (s *successorSlot) HolderAtSuccessor(id string) (h proxy.Holder, ok bool) {
 	if all := s.holders.Load(); all != nil {

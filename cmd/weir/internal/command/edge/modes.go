@@ -31,7 +31,7 @@ type modeBuilder func(modeEnv) (proxy.Mode, error)
 
 // declareModes declares the flags of the built-in and the custom modes, and returns their builders by name.
 func declareModes(fs *flag.FlagSet, custom cli.Modes) map[string]modeBuilder {
-	newCache, newRelay, newSplitter := cache.BuiltinFlags(fs), passthrough.BuiltinFlags(fs), splitter.BuiltinFlags(fs)
+	newCache, newRelay, newSplitter := cache.Flags(fs), passthrough.Flags(fs), splitter.Flags(fs)
 	builders := map[string]modeBuilder{
 		"splitter":    func(env modeEnv) (proxy.Mode, error) { return newSplitter(env.Env, env.library) },
 		"cache":       func(env modeEnv) (proxy.Mode, error) { return newCache(env.Env) },
@@ -54,7 +54,7 @@ func (n *Node) addModes(c *Config, env modeEnv) error {
 			errs = append(errs, n.addMode(c, name, env))
 		}
 	}
-	c.rules.Ladders = n.chain
+	c.rules.Ladders = n.chain.Resolver()
 	return errors.Join(errs...)
 }
 
@@ -69,8 +69,8 @@ func (n *Node) addMode(c *Config, name string, env modeEnv) error {
 	if c.customModes[name] != nil {
 		kind = chain.Custom
 	}
-	m, err := n.chain.Prepend(name, kind, func(next proxy.Handler) (proxy.Mode, error) {
-		env.Next = next
+	m, err := n.chain.Prepend(name, kind, func(next proxy.Handler, fast proxy.FastHandler) (proxy.Mode, error) {
+		env.Next, env.NextFast = next, fast
 		return c.modeBuilders[name](env)
 	})
 	if err != nil {
@@ -80,8 +80,14 @@ func (n *Node) addMode(c *Config, name string, env modeEnv) error {
 		return fmt.Errorf("-mode %s: the builder returned no mode", name)
 	}
 	n.Parts = append(n.Parts, admin.NamedPart{Name: name, Part: m})
-	if s, ok := m.(*splitter.Splitter); ok {
-		n.splitter = s
+	switch m := m.(type) {
+	case *splitter.Splitter:
+		n.splitter = m
+		n.chain.SetResolver(m)
+	case *cache.Cache:
+		n.cache = m
+	case *passthrough.Relay:
+		n.relay = m
 	}
 	return nil
 }

@@ -3,8 +3,8 @@ package edge
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
-	"maps"
 	"net"
 	"net/http"
 	"net/netip"
@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -30,6 +31,7 @@ import (
 	"weir/cmd/weir/internal/node/service"
 	"weir/cmd/weir/internal/node/state"
 	"weir/cmd/weir/internal/node/webhook"
+	"weir/passthrough"
 	"weir/passthrough/origin"
 	"weir/proxy"
 	"weir/proxy/monitor/access"
@@ -44,6 +46,7 @@ import (
 	"weir/proxy/traffic/httprule"
 	"weir/proxy/traffic/manifest"
 	"weir/proxy/traffic/roster"
+	"weir/proxy/traffic/uplink"
 	"weir/splitter"
 )
 
@@ -51,7 +54,7 @@ import (
 const interruptDrainTimeout = 3 * time.Second
 
 // PartNames lists the parts of an edge besides its modes, and the other first path elements of the admin API. A mode
-// is a part with routes below its name, so it cannot have one of these.
+// is a part, and cannot have one of these names.
 var PartNames = []string{
 	"access-log", "admin", "admission", "cluster", "discovery", "front", "m3u", "origins", "roster", "webhooks",
 	"api", "config", "dashboard", "debug", "healthz", "livez", "log", "metrics", "readyz", "upgrade",
@@ -60,33 +63,37 @@ var PartNames = []string{
 // A Node is one edge server. It holds the server's components and the state for configuration reloads and binary
 // upgrades.
 type Node struct {
-	log                       *zap.Logger
-	Admin                     *admin.Admin
-	api                       *api.Server // built after Admin, whose released routes it calls
-	Front                     *front.Front
-	admission                 *admission.Gate
-	proxied                   *manifest.Index
-	chain                     *chain.Chain
-	splitter                  *splitter.Splitter // nil if it is not in -mode
-	outcomes                  *outcome.Recorder
-	alerts                    alert.Registry
-	store                     *state.Store
-	isRestored                bool              // restoreState has read the files, which may now be replaced
-	syncMu                    sync.Mutex        // serializes syncMap, including its I/O
-	adminToken                string            // for the admin API of an old process
-	Peers                     *cluster.Cluster  // nil without a cluster
-	peerUpstream              *cluster.Upstream // fetches through the edge that owns a path; nil unless edges share
-	shared                    *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
-	roster                    *roster.Roster    // viewers of the whole cluster; likewise
-	Parts                     []admin.NamedPart // in start order, without the admin API
-	lists                     *channellist.Loader
-	unseen                    unseenEdges
-	initialLists              channellist.Options
-	reloader                  *configReloader
-	discovery                 *originDiscovery // nil without a cluster
-	drainNotice, drainTimeout time.Duration
-	Metrics                   *prometheus.Registry
-	startFields               []zap.Field // of the first log line
+	log                      *zap.Logger
+	Admin                    *admin.Admin
+	api                      *api.Server // built after Admin, whose summary it serves
+	Front                    *front.Front
+	admission                *admission.Gate
+	proxied                  *manifest.Index
+	balancer                 *origin.Balancer
+	chain                    *chain.Chain
+	splitter                 *splitter.Splitter // nil if it is not in -mode
+	cache                    *cache.Cache       // likewise
+	relay                    *passthrough.Relay // likewise
+	outcomes                 *outcome.Recorder
+	alerts                   alert.Registry
+	store                    *state.Store
+	isRestored               bool              // restoreState has read the files, which may now be replaced
+	syncMu                   sync.Mutex        // serializes syncMap, including its I/O
+	adminToken               string            // for the admin API of an old process
+	Peers                    *cluster.Cluster  // nil without a cluster
+	peerUpstream             *cluster.Upstream // fetches through the edge that owns a path; nil unless edges share
+	shared                   *replicated.Map   // sources and bans of the whole cluster; nil without cluster keys
+	roster                   *roster.Roster    // viewers of the whole cluster; likewise
+	Parts                    []admin.NamedPart // in start order, without the admin API
+	lists                    *channellist.Loader
+	unseen                   unseenEdges
+	initialLists             channellist.Options
+	reloader                 *configReloader
+	rules                    atomic.Pointer[api.RuleConfig] // the reloader replaces them
+	discovery                *originDiscovery               // nil without a cluster
+	drainDelay, drainTimeout time.Duration
+	Metrics                  *prometheus.Registry
+	startFields              []zap.Field // of the first log line
 	*binaryUpgrader
 }
 
@@ -99,16 +106,19 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	reg := service.NewRegistry()
 	reg.MustRegister(proxy.PanicMetrics())
 	n := &Node{
-		log: log, drainNotice: c.Front.DrainNotice, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
+		log: log, drainDelay: c.Front.DrainDelay, drainTimeout: c.Front.DrainTimeout, Metrics: reg,
 		adminToken: c.admin.Token, binaryUpgrader: upgrader, alerts: alert.Registry{Log: log},
 	}
 	env := proxy.Env{
 		Next: proxy.Refuse, Gate: proxy.Open, Peers: proxy.Alone, Log: log, Metrics: reg, Estate: c.inherited,
 	}
 	if err := c.validate(); err != nil || c.parseErr != nil {
-		modeErr := n.addModes(c, modeEnv{Env: builtin.Unwrap(env)}) // only to collect the modes' errors
+		bare := builtin.Env{Env: env, Origins: proxy.NoOrigins{}, Uplink: uplink.New()}
+		modeErr := n.addModes(c, modeEnv{Env: bare}) // only to collect the modes' errors
 		return nil, errors.Join(c.locate(errors.Join(err, modeErr)), c.parseErr)
 	}
+	c.withholdFiles()
+	n.rules.Store(c.ruleConfig())
 	if err := n.addCluster(c, &env); err != nil {
 		return nil, err
 	}
@@ -122,7 +132,9 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	env.Upstream = library
 	c.rules.Aliases = new(n.ruleAliases(library))
 	n.addEvents(c, balancer.Streams().Events)
-	parts := builtin.Env{Env: env, Origins: balancer, Catalog: balancer, Uplink: balancer.Uplink(), Recorder: n.outcomes}
+	parts := builtin.Env{
+		Env: env, Origins: balancer, Catalog: balancer, Uplink: balancer.Uplink(), Recorder: n.outcomes,
+	}
 	if err := n.addModes(c, modeEnv{parts, library}); err != nil {
 		return nil, c.locate(err)
 	}
@@ -131,7 +143,8 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 		udp.WarnIfBuffersCapped(log)
 	}
 	library.ReadThrough(n.chain)
-	if err := n.addFront(c, n.admission.Wrap(n.chain.Handler()), env.Gate, balancer); err != nil {
+	handler := n.admission.Wrap(n.chain.Handler(), n.chain.Resolver())
+	if err := n.addFront(c, handler, env.Gate, balancer); err != nil {
 		return nil, err
 	}
 	if err := n.addAdmin(c, balancer, library, level); err != nil {
@@ -139,10 +152,7 @@ func New(c *Config, log *zap.Logger, level zap.AtomicLevel) (*Node, error) {
 	}
 	c.inherited.CloseUnused()
 	n.startFields = n.describe(c)
-	if !n.isOldProcessWritable() { // otherwise catchUp does this
-		n.store.RemoveTempFiles(n.log)
-		n.changes.open()
-	}
+	n.store.RemoveTempFiles(n.log)
 	return n, nil
 }
 
@@ -153,8 +163,8 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 		Options: *c.Admission, Trusted: c.Front.Trusted(), Certificates: c.Front.ClientCA != "", Peers: env.Peers,
 		Edge: n.peerAddrMatcher(), Roster: n.roster, Alerts: &n.alerts, Metrics: n.Metrics, Log: n.log,
 		Streams: n.proxied, Handover: n.admissionHandover(),
-		Rules:       func() *httprule.Set { return n.reloader.rules.Load().Set }, // the reloader is built later
-		FanoutDelay: func() time.Duration { return n.splitter.FanoutDelay() },    // likewise
+		Rules:       func() *httprule.Set { return n.rules.Load().Set },
+		FanoutDelay: func() time.Duration { return n.splitter.FanoutDelay() }, // the splitter needs the gate
 	})
 	if err != nil {
 		return err
@@ -167,8 +177,7 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 		return err
 	}
 	env.Gate, env.Next = n.outcomes.Gate(n.admission), n.outcomes.NotFound()
-	n.Parts = append(n.Parts,
-		admin.NamedPart{Name: "admission", Part: admissionPart{n.admission, n.syncBans, n.older, n.changes}})
+	n.Parts = append(n.Parts, admin.NamedPart{Name: "admission", Part: n.admission})
 	return nil
 }
 
@@ -177,8 +186,10 @@ func (n *Node) addAdmission(c *Config, env *proxy.Env) (err error) {
 func (n *Node) addOrigins(c *Config) (*origin.Balancer, *splitter.VODLibrary, error) {
 	origins := *c.Origins
 	origins.Streams, origins.IsStarved = n.proxied, n.admission.IsStarved
+	origins.IsClustered = n.Peers != nil
 	origins.Optional = c.vod.HasOwnSources() || c.canPublish() || c.expectsAPISources() || c.hasOnlyCustomModes()
 	balancer := origin.NewBalancer(origins, n.Metrics, n.log)
+	n.balancer = balancer
 	balancer.Streams().Alerts = &n.alerts
 	balancer.PlaylistOffsets().Edge = n.name()
 	balancer.Uplink().Register(n.Metrics)
@@ -190,8 +201,9 @@ func (n *Node) addOrigins(c *Config) (*origin.Balancer, *splitter.VODLibrary, er
 	if err != nil {
 		return nil, nil, err
 	}
+	library.OriginMetrics = balancer.OriginMetrics()
 	if n.Peers != nil {
-		n.peerUpstream, _ = n.Peers.Upstream(library).(*cluster.Upstream) // it is library if sharing is off
+		n.peerUpstream = n.Peers.Upstream(library, balancer, library.IsLocal)
 	}
 	n.shareChecks(balancer)
 	if n.Peers == nil {
@@ -208,18 +220,13 @@ func (n *Node) addOrigins(c *Config) (*origin.Balancer, *splitter.VODLibrary, er
 
 // addFront binds the listeners for viewers, and advertises them to the cluster.
 func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balancer *origin.Balancer) (err error) {
-	servers := map[string]proxy.ProtocolServer{}
-	for _, p := range n.Parts {
-		if mode, ok := p.Part.(proxy.ProtocolProvider); ok {
-			maps.Copy(servers, mode.Protocols())
-		}
-	}
 	cfg := front.Config{
-		Options: *c.Front, Handler: h, Gate: gate, Servers: servers, Estate: c.inherited, Metrics: n.Metrics,
+		Options: *c.Front, Handler: h, Gate: gate, Estate: c.inherited, Metrics: n.Metrics,
 		Waits: func() bool { return n.discovery.isAwaitingFirst() || n.admission.IsDraining() }, Log: n.log,
 		CanPublish: c.canPublish(), Rules: c.rules, Roster: n.roster, PublicAddress: c.public.URL(),
 		Priority: n.admission, Resolver: n.chain.Resolver(), Recorder: n.outcomes,
 		TakesPathTokens: n.admission.TakesPathTokens,
+		FallbackOf:      balancer.FallbackOf,
 		Ready:           func() error { return n.Admin.Ready() }, // the admin API is built later
 	}
 	if n.Peers != nil {
@@ -227,6 +234,7 @@ func (n *Node) addFront(c *Config, h proxy.Handler, gate proxy.Admitter, balance
 		cfg.PeerRTSP, cfg.PeerHTTP = n.Peers.PeerListeners()
 	}
 	if n.splitter != nil {
+		cfg.Servers = n.splitter.Protocols()
 		cfg.Listeners = n.splitter.UncountedListeners
 	}
 	n.Front, err = front.New(cfg)
@@ -257,7 +265,11 @@ func (n *Node) addEvents(c *Config, events *event.Log) {
 func (n *Node) addAdmin(
 	c *Config, balancer *origin.Balancer, library *splitter.VODLibrary, level zap.AtomicLevel,
 ) (err error) {
-	n.store = c.openStore(n.log)
+	n.store, err = c.openStore(n.log)
+	if err != nil {
+		return err
+	}
+	n.store.Withhold()
 	if err := n.addReloader(c, balancer, level); err != nil {
 		return err
 	}
@@ -267,34 +279,41 @@ func (n *Node) addAdmin(
 	if err := n.restoreState(); err != nil {
 		return err
 	}
-	routes := n.reloader.routes()
-	routes["POST /upgrade"] = n.serveUpgrade
-	routes[api.Prefix+"/"] = func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) }
+	operator := nodeOperator{n.admission, n.syncBan, n.older}
+	admissionRoutes := http.StripPrefix("/admission", n.admission.Routes(operator))
+	routes := map[string]http.HandlerFunc{
+		api.Prefix + "/":    func(w http.ResponseWriter, r *http.Request) { n.api.ServeHTTP(w, r) },
+		"/admission/":       admissionRoutes.ServeHTTP,
+		"GET /origins/list": func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, balancer.Status()) },
+		"POST /upgrade":     n.serveUpgrade,
+	}
 	dashboard.AddRoutes(routes)
 	n.Admin, err = admin.New(*c.admin, admin.Config{
 		Parts: n.Parts, Level: level, Metrics: n.Metrics, Version: c.Version, Estate: c.inherited, Log: n.log,
-		Routes: routes, Middleware: n.changes.wrap, ProxyProtocol: c.Front.ProxyProtocol,
+		Routes: routes, Middleware: n.changes.wrap, ProxyProtocol: c.Front.Balancers(), IsDrained: n.admission.IsDraining,
 	})
 	if err != nil {
 		return err
 	}
 	n.Metrics.MustRegister(n.Admin)
 	cfg := api.Config{
-		Admin: n.Admin, Parts: n.Parts, Balancer: balancer, Sources: n.reloader, VOD: library,
+		Admin: n.Admin, Operator: operator, Balancer: balancer, Sources: n.reloader, VOD: library,
 		Settings: n.reloader.settings, Lists: n.lists.Lists, Metrics: n.Metrics,
 		Gate: n.admission, RecordToken: n.recordToken, DisconnectPublisher: n.disconnectPublisher, Pushes: n.reloader,
 		SetLadder: n.reloader.setLadder, Public: c.public, CertificateName: n.Front.CertificateName,
-		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.reloader.rules.Load, Outcomes: n.outcomes,
+		KeepsState: n.store.IsSaving, Modes: c.modeChain(), Rules: n.rules.Load, Outcomes: n.outcomes,
 		DrainEverywhere: n.drainEverywhere, OriginSessions: n.originSessions, CustomModes: c.customChain(),
-		Chain: n.chain,
+		Chain: n.chain, Splitter: n.splitter, Cache: n.cache, Relay: n.relay, Members: n.Peers,
+		Reload: n.reloader.reloadForAPI,
 	}
 	for _, l := range n.allListeners(c) {
-		if addr, ok := l.addr.(interface{ AddrPort() netip.AddrPort }); ok && addr.AddrPort().IsValid() {
-			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr.AddrPort()})
+		if addr := l.addrPort(); addr.IsValid() {
+			cfg.Listeners = append(cfg.Listeners, api.ViewerListener{Scheme: l.proto, Addr: addr})
 		}
 	}
 	if n.shared != nil {
 		cfg.Cluster, cfg.Roster, cfg.Bans = n.Peers, n.roster, sharedBans{n.shared}
+		routeAdmissionControl(n.Peers, admissionRoutes, n.changes)
 	}
 	n.api = api.New(cfg)
 	n.alerts.Add(n.configAlerts, n.store.Alerts, library.Alerts, c.unusedOriginAlerts(balancer))
@@ -302,12 +321,15 @@ func (n *Node) addAdmin(
 	if n.Peers != nil {
 		n.alerts.Add(n.Peers.Alerts)
 	}
-	for _, p := range n.Parts {
-		if c, ok := p.Part.(*cache.Cache); ok {
-			n.alerts.Add(c.Alerts)
-		}
+	if n.cache != nil {
+		n.alerts.Add(n.cache.Alerts)
 	}
 	return nil
+}
+
+func writeJSON(w http.ResponseWriter, v any) {
+	w.Header().Set("Content-Type", "application/json")
+	json.NewEncoder(w).Encode(v) // fails only if the client has disconnected
 }
 
 // Run runs the edge until a signal arrives, ctx is done, a part fails or a new process takes over. Only SIGTERM leaves
@@ -374,7 +396,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 	if n.inherited != nil {
 		go n.stopLateSuccessor(serving)
 	}
-	notice := n.drainNotice
+	notice := n.drainDelay
 	if !isGraceful {
 		notice = 0
 		n.Front.SetDrainTimeout(interruptDrainTimeout)
@@ -387,7 +409,7 @@ func (n *Node) Run(ctx context.Context, signals <-chan os.Signal) error {
 
 // prepareDrain sets up what a graceful shutdown does besides stopping the parts.
 func (n *Node) prepareDrain(ctx context.Context, parts *service.Group) {
-	deadline := time.Now().Add(n.drainNotice + n.drainTimeout)
+	deadline := time.Now().Add(n.drainDelay + n.drainTimeout)
 	parts.BeforeAdminStops = func() { n.older.outlive(n.Admin.Addr(), deadline) }
 	if n.splitter != nil {
 		parts.DuringNotice = func() { n.splitter.Leave(ctx) }
@@ -406,13 +428,11 @@ func (n *Node) loadState(ctx context.Context) error {
 		n.lists.Configure(n.initialLists, listLoadTimeout)
 		return nil
 	}
-	if err := n.inheritLists(ctx); err != nil || n.handed.IsFrozen {
-		return err
+	if !n.handed.IsFrozen {
+		return errors.New("the running process is too old for weir upgrade; restart the edge")
 	}
-	if err := n.copyFromAdminAPI(ctx); err != nil {
-		n.log.Warn("cannot ask the old process for its latest bans, drains and log level", zap.Error(err))
-	}
-	return nil
+	n.inheritVerdicts(ctx)
+	return n.inheritLists(ctx)
 }
 
 // addOutcomes builds the recorder of how requests end, and the access log if one is configured. The log starts before
@@ -482,6 +502,17 @@ func (n *Node) dashboardURL() string {
 type listenerAddr struct {
 	proto string
 	addr  net.Addr // nil if disabled
+}
+
+// addrPort returns the zero value for a listener that is disabled.
+func (l listenerAddr) addrPort() netip.AddrPort {
+	switch addr := l.addr.(type) {
+	case *net.TCPAddr:
+		return addr.AddrPort()
+	case *net.UDPAddr:
+		return addr.AddrPort()
+	}
+	return netip.AddrPort{}
 }
 
 // allListeners is like listeners, with those of the other protocols.

@@ -33,8 +33,8 @@ import (
 // isReloadable reports whether a change of the flag takes effect without a restart.
 func isReloadable(name string) bool {
 	switch name {
-	case "origin", "splitter.source", "splitter.push", "abr", "timeshift", "timeshift.export", "m3u", "log.level",
-		"cache.media", "cache.frozen", "cache.prefetch", "cache.cookies", "rule", "origin.bandwidth":
+	case "origin", "source", "push", "abr", "timeshift", "timeshift.export", "m3u", "log.level",
+		"cache.media", "cache.stalled-playlist", "cache.prefetch", "cache.cookies", "rule", "origin.bandwidth":
 		return true
 	case "admission.ban", "admission.cluster":
 		return false
@@ -58,14 +58,14 @@ type configReloader struct {
 
 	failure  atomic.Pointer[api.Alert]                     // of the last reload; nil if it succeeded
 	disabled atomic.Pointer[map[string]api.DisabledSource] // by path; replaced, never modified
-	rules    atomic.Pointer[api.RuleConfig]
-	initial  map[string]string // the targets of all sources at startup, by path
+	rules    *atomic.Pointer[api.RuleConfig]
 
 	sharedSettings atomic.Pointer[sharedSettings]
 
 	mu            sync.Mutex // serializes changes, including their file I/O; viewers and metrics never wait for it
 	reread        func() (*Config, error)
-	inputs        cli.InputFiles // as last read, even if they were invalid
+	validatePath  func(string) error // of a source, by the rules in effect
+	inputs        cli.InputFiles     // as last read, even if they were invalid
 	effective     map[string]effectiveFlag
 	configured    origin.Options
 	fixedSources  map[string]string // the targets in configured, by path
@@ -96,12 +96,12 @@ func (e effectiveFlag) isSame(f *flag.Flag, c *Config) bool {
 	return reflect.DeepEqual(e.flag.Value, f.Value) // String would hide passwords and options
 }
 
-// A reloadResult is the response of POST /config/reload. It has the flags' original names, which clients depend on.
+// A reloadResult describes a reload.
 type reloadResult struct {
-	Changed  []string `json:"changed"`
-	Restart  []string `json:"need_restart"`       // changed, but not yet in effect
-	Mistakes []string `json:"mistakes,omitempty"` // if there are any, nothing was applied
-	Warnings []string `json:"warnings,omitempty"` // values of the file that have no effect
+	Changed  []string
+	Restart  []string // changed, but not yet in effect
+	Mistakes []string // if there are any, nothing was applied
+	Warnings []string // values of the file that have no effect
 }
 
 // errInvalidConfig is returned by a reload that applied nothing.
@@ -137,6 +137,7 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 	}
 	next, err := r.reread()
 	r.inputs = next.Inputs
+	next.withholdFiles() // even if they take effect only later
 	if done.Mistakes = next.allErrors(err); len(done.Mistakes) > 0 {
 		return done, errInvalidConfig
 	}
@@ -154,10 +155,9 @@ func (r *configReloader) reloadWith(fetchLists bool) (done reloadResult, err err
 		r.lists.Configure(*next.lists, listLoadTimeout)
 	}
 	r.recordEffective(next, done)
-	r.log.Info("configuration reloaded", zap.Strings("changed", cli.PreferredNames(done.Changed)))
+	r.log.Info("configuration reloaded", zap.Strings("changed", done.Changed))
 	if len(done.Restart) > 0 {
-		r.log.Warn("some changes take effect only after weir upgrade or a restart",
-			zap.Strings("flags", cli.PreferredNames(done.Restart)))
+		r.log.Warn("some changes take effect only after weir upgrade or a restart", zap.Strings("flags", done.Restart))
 	}
 	next.logWarnings(r.log)
 	done.Warnings = next.Hidden()
@@ -185,7 +185,6 @@ func (r *configReloader) watch(ctx context.Context) {
 
 // compare returns the changed flags: those that a reload applies, and those that need a restart.
 func (r *configReloader) compare(next *Config) (changed, restart []string) {
-	changed, restart = []string{}, []string{}
 	next.Flags.VisitAll(func(f *flag.Flag) {
 		if r.effective[f.Name].isSame(f, next) {
 			return
@@ -203,6 +202,7 @@ func (r *configReloader) apply(next *Config, changed []string) error {
 	if err := r.admission.Configure(*next.Admission); err != nil {
 		return err
 	}
+	r.validatePath = next.validateSourcePath
 	if err := r.applySources(*next.Origins); err != nil {
 		return err
 	}
@@ -252,18 +252,19 @@ func (n *Node) addReloader(c *Config, origins *origin.Balancer, level zap.Atomic
 	r := &configReloader{
 		log: n.log, level: level, peers: n.Peers, admission: n.admission, origins: origins, lists: n.lists,
 		reread: c.reread, effective: map[string]effectiveFlag{}, isWatching: c.watch, inputs: c.Inputs,
-		splitter: n.splitter, store: n.store,
+		splitter: n.splitter, store: n.store, validatePath: c.validateSourcePath, rules: &n.rules,
 	}
 	r.storedSources = newEntryTable("source", state.Sources, func() error { return r.applySources(r.configured) })
 	r.storedPushes = newEntryTable("push", state.Pushes, r.applyPushes)
 	r.storedLadders = newEntryTable("ladder", state.Ladders, r.applyLadders)
-	for _, p := range n.Parts {
-		if m, ok := p.Part.(reloadableMode); ok {
-			r.modes = append(r.modes, m)
-		}
+	if n.cache != nil {
+		r.modes = append(r.modes, n.cache)
 	}
+	if n.splitter != nil {
+		r.modes = append(r.modes, n.splitter)
+	}
+	r.modes = append(r.modes, n.Front)
 	r.recordEffective(c, reloadResult{})
-	r.rules.Store(c.ruleConfig())
 	n.reloader = r
 	r.disabled.Store(&map[string]api.DisabledSource{})
 	return r.applySources(*c.Origins)

@@ -137,7 +137,7 @@ func TestReloadDetectsHiddenChanges(t *testing.T) {
 
 func BenchmarkReload(b *testing.B) {
 	var cameras strings.Builder
-	cameras.WriteString("splitter.source:\n")
+	cameras.WriteString("source:\n")
 	for i := range 1000 {
 		fmt.Fprintf(&cameras, "- /cam/%d=rtsp://me:secret@10.0.%d.%d/stream\n", i, i/250, i%250+1)
 	}
@@ -152,10 +152,10 @@ func BenchmarkReload(b *testing.B) {
 }
 
 func TestReloadTreatsAliasAsSameFlag(t *testing.T) {
-	r, write := newTestReloader(t, "splitter.source: /a=rtsp://10.0.0.1/a")
+	r, write := newTestReloader(t, "source: /a=rtsp://10.0.0.1/a")
 	for _, c := range []struct{ text, changed string }{
 		{"source: /a=rtsp://10.0.0.1/a", ""},
-		{"source: /a=rtsp://10.0.0.1/a\nsplitter.source: /b=rtsp://10.0.0.1/b", "splitter.source"},
+		{"source: /a=rtsp://10.0.0.1/a\nsource: /b=rtsp://10.0.0.1/b", "source"},
 	} {
 		write(c.text)
 		if got, err := r.reload(); err != nil ||
@@ -194,9 +194,9 @@ source:
 	}
 	f("u:hush1@")
 	proxytest.Must(t, os.WriteFile(secret, []byte("hush2"), 0o600))
-	f("u:hush2@", "splitter.source")
+	f("u:hush2@", "source")
 	write(text + "      - udp://@239.1.1.1:5004\n    name: Door")
-	if f("name=Door", "splitter.source"); len(r.origins.SourceOrigins("/front door")) != 3 {
+	if f("name=Door", "source"); len(r.origins.SourceOrigins("/front door")) != 3 {
 		t.Errorf("origins %+v", r.origins.SourceOrigins("/front door"))
 	}
 	proxytest.Must(t, r.changeSource("/new", "rtsp://10.0.0.4/${KEY}", false))
@@ -204,7 +204,7 @@ source:
 	if proxytest.Must(t, err); !strings.HasSuffix(string(file), released) {
 		t.Errorf("the sources file has lost a line:\n%s", file)
 	}
-	shown := fmt.Sprint(r.effectiveConfig(), r.settings(), r.sources(""), string(file),
+	shown := fmt.Sprint(r.settings(), r.origins.Status(), string(file),
 		r.origins.SourceTarget("/old"), r.origins.SourceTarget("/new"))
 	if i := strings.Index(shown, "hush"); i >= 0 {
 		t.Errorf("a secret is shown: %s", shown[max(0, i-60):i+4])

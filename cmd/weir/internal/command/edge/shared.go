@@ -16,7 +16,7 @@ func (n *Node) addSharedState(c *Config) error {
 		Cluster: n.Peers, Initial: n.handed.Shared, IsInherited: c.inherited.IsSuccessor(), Apply: n.applyShared,
 		IsSeedless: len(c.cluster.Join) == 0, Log: n.log,
 	}
-	if !n.store.IsOff() {
+	if !n.store.IsDisabled() {
 		cfg.Save = func(encoded []byte) error { return n.store.Write(state.Cluster, encoded) }
 		cfg.SaveOutdated = func(encoded []byte) error { return n.store.Write(state.Outdated, encoded) }
 	}

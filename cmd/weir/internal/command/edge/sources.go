@@ -45,16 +45,20 @@ func sourceTargets(o origin.Options) map[string]string {
 func (r *configReloader) applySources(configured origin.Options) error {
 	o := r.storedSources.mergeInto(configured)
 	targets, disabled := sourceTargets(o), map[string]api.DisabledSource{}
-	if r.origins.Configure(o) != nil {
+	disableInvalid := func(validate func(path, entry string) error) {
 		o.Sources = slices.DeleteFunc(o.Sources, func(entry string) bool {
 			path, target, _ := strings.Cut(entry, "=")
 			path, _ = proxy.CleanPath(path) // it has been validated
-			err := origin.ValidateSource(entry)
+			err := validate(path, entry)
 			if err != nil {
 				disabled[path] = r.describeDisabled(path, target, err)
 			}
 			return err != nil
 		})
+	}
+	disableInvalid(func(path, _ string) error { return r.validatePath(path) })
+	if r.origins.Configure(o) != nil {
+		disableInvalid(func(_, entry string) error { return origin.ValidateSource(entry) })
 		if err := r.origins.Configure(o); err != nil {
 			return err
 		}
@@ -78,7 +82,10 @@ func (r *configReloader) applySource(changed string) {
 		isLater := func(other string) bool { // in the order of mergeInto
 			return r.fixedSources[other] == "" && (other > path || r.fixedSources[path] != "")
 		}
-		err := r.origins.SetSource(path, target, isLater)
+		err := r.validatePath(path)
+		if err == nil || target == "" {
+			err = r.origins.SetSource(path, target, isLater)
+		}
 		if err != nil {
 			disabled[path] = r.describeDisabled(path, target, err)
 			r.origins.SetSource(path, "", isLater) //nolint:errcheck // a removal cannot fail
@@ -107,9 +114,4 @@ func (r *configReloader) currentTarget(path string) string {
 		return s.Target
 	}
 	return r.origins.SourceTarget(path)
-}
-
-// hasInitialSource reports whether path has the source that it had at startup, or still has none.
-func (r *configReloader) hasInitialSource(path string) bool {
-	return r.currentTarget(path) == r.initial[path]
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/node/state"
+	"weir/passthrough/origin"
 	"weir/proxy/proxytest"
 	"weir/proxy/sys/textfile"
 )
@@ -33,7 +34,7 @@ func TestStartRemovesTempSourceFiles(t *testing.T) {
 			proxytest.Must(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
 		}
 	}
-	newTestReloader(t, "splitter.source-file: "+filepath.Join(dir, "sources"))
+	newTestReloader(t, "source-file: "+filepath.Join(dir, "sources"))
 	left, err := fs.Glob(os.DirFS(dir), "*")
 	if want := slices.Sorted(maps.Keys(kept)); err != nil || !slices.Equal(left, want) {
 		t.Errorf("files after the start: %q, %v; want %q", left, err, want)
@@ -48,7 +49,7 @@ func TestSourceFileStaysWithinItsReadLimit(t *testing.T) {
 		fmt.Fprintf(&text, "/%d=%s\n", i, target)
 	}
 	proxytest.Must(t, os.WriteFile(file, []byte(text.String()), 0o600))
-	r, _ := newTestReloader(t, "splitter.source-file: "+file)
+	r, _ := newTestReloader(t, "source-file: "+file)
 	if err := r.changeSource("/more", target+strings.Repeat("a", 100), false); !errors.Is(err, errSourceFileFull) {
 		t.Errorf("adding a source to a full file: %v, want %v", err, errSourceFileFull)
 	}
@@ -92,7 +93,7 @@ func TestBrokenSourceDisablesOnlyItself(t *testing.T) {
 			}
 			wantResponse(t, callAdmin(n, "GET", "/api/v1/alerts", ""), 200, "a.sdp: no such file")
 			wantResponse(t, callAdmin(n, "GET", "/api/v1/sources?state=failed", ""), 200, `"path":"/tv"`)
-			wantResponse(t, callAdmin(n, "GET", "/sources/tv", ""), 200, `"state": "down"`)
+			wantResponse(t, callAdmin(n, "GET", "/api/v1/sources/tv", ""), 200, `"state":"failed"`)
 		}
 		wantResponse(t, callAdmin(n, "DELETE", "/api/v1/sources/tv", ""), 204, "")
 		wantResponse(t, callAdmin(n, "GET", "/api/v1/sources/tv", ""), 404, "")
@@ -115,7 +116,8 @@ func TestWriteDoesNotReprocessOtherSources(t *testing.T) {
 			proxytest.Must(t, r.changeSource("/a", "", false))
 			proxytest.Must(t, r.changeSource("/a", "rtsp://127.0.0.1:1/", false))
 		})
-		if added := r.sources("")[sources:]; len(added) != 2 || added[0].Path != "/a" || added[1].Path != "/b" {
+		added := r.origins.Status().(origin.Status).Origins[sources:]
+		if len(added) != 2 || added[0].Path != "/a" || added[1].Path != "/b" {
 			t.Errorf("the last sources are %+v", added)
 		}
 		return n
@@ -136,7 +138,10 @@ func TestOwnFileYieldsToLaterDeletion(t *testing.T) {
 	proxytest.Must(t, os.WriteFile(file, []byte("/cam=rtsp://127.0.0.1:1/"), 0o600))
 	proxytest.Must(t, os.Chtimes(file, time.Time{}, time.Now().Add(-time.Hour)))
 	n, _ = newReloadableNode(t, config)
-	wantResponse(t, callAdmin(n, "PUT", "/sources/cam", "rtsp://127.0.0.1:1/"), 201, "")
+	wantResponse(t, callAdmin(n, "PUT", "/api/v1/sources/cam?scope=node", `{"url": "rtsp://127.0.0.1:1/"}`), 201, "")
+	if n.shared.Has(sharedKey("source", "/cam")) {
+		t.Error("a source with scope=node is stored in the cluster")
+	}
 	n, _ = newReloadableNode(t, config)
-	wantResponse(t, callAdmin(n, "GET", "/sources/cam", ""), 200, "")
+	wantResponse(t, callAdmin(n, "GET", "/api/v1/sources/cam", ""), 200, "")
 }

@@ -39,11 +39,12 @@ func (n *Node) kinds() []storedKind {
 }
 
 // openStore returns the store of -source-file, or else the default one.
-func (c *Config) openStore(log *zap.Logger) *state.Store {
-	if !c.hasDefaultStore || c.Source("splitter.source-file") != "" {
-		return state.At(c.sourceFile)
+func (c *Config) openStore(log *zap.Logger) (*state.Store, error) {
+	if !c.hasDefaultStore || c.Source("source-file") != "" {
+		return state.At(c.sourceFile), nil
 	}
-	return state.OpenDefault([]string{c.admin.Addr, c.Front.HTTP, c.Front.RTSP}, c.inherited, log)
+	viewers := []string{c.Front.HTTP, c.Front.RTSP, c.Front.HTTPS, c.Front.RTSPS}
+	return state.OpenDefault(c.admin.Addr, viewers, c.inherited, log)
 }
 
 // load puts the file of a kind into effect, except for what the cluster has deleted since it was written.

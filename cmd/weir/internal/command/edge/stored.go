@@ -90,6 +90,7 @@ func (r *configReloader) changeLocally(t *entryTable, path, value string) error 
 	setOrDelete(t.byPath, path, value)
 	if err := t.save(r.store); err != nil {
 		setOrDelete(t.byPath, path, old)
+		t.save(r.store) // withdraws the write, and probably fails too
 		return fmt.Errorf("store the %s: %w", t.name, err)
 	}
 	if err := r.applyChanges(t, path); err != nil {
@@ -114,7 +115,7 @@ func (r *configReloader) applyChanges(t *entryTable, paths ...string) error {
 }
 
 // exportUnsaved returns the edge's own entries by the name of their table, unless they are in -source-file. The next
-// process may be unable to find a default file: it may have another address, or be of an older release.
+// process may be unable to find a default file: it may have another address.
 func (r *configReloader) exportUnsaved() map[string][]byte {
 	if r.store.IsExplicit() {
 		return nil
@@ -143,7 +144,10 @@ func (r *configReloader) importUnsaved(t *entryTable, handed upgradeHandoffState
 		return err
 	}
 	t.byPath = entries
-	return errors.Join(t.save(r.store), t.apply())
+	if err := t.save(r.store); err != nil && r.store.IsExplicit() { // a default store has an alert
+		return err
+	}
+	return t.apply()
 }
 
 // valuesOf returns the values of one kind among the entries of the shared state, by path.

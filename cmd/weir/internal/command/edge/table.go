@@ -22,8 +22,7 @@ type entryTable struct {
 	apply  func() error // puts all entries into effect
 	byPath ownEntries
 	shared map[string]string // of the whole cluster; they override byPath, and are not in file
-	// sharedWindows has the option timeshift of shared sources. It is kept apart, because an edge of an older release
-	// would disable a source with that option.
+	// sharedWindows has the option timeshift of shared sources. The stored format has it under a key of its own.
 	sharedWindows map[string]string
 }
 
@@ -51,7 +50,7 @@ var errSourceFileFull = errors.New("-source-file would exceed its limit of 4 MiB
 
 // save replaces the table's file. Without a file, it only checks the size.
 func (t *entryTable) save(store *state.Store) error {
-	if store.IsOff() && t.byPath.maxEncodedSize() <= textfile.SmallLimit {
+	if store.IsDisabled() && t.byPath.maxEncodedSize() <= textfile.SmallLimit {
 		return nil
 	}
 	text := t.byPath.encode()

@@ -19,7 +19,7 @@ func (c *Config) unusedOriginAlerts(balancer *origin.Balancer) alert.Source {
 	switch {
 	case slices.Equal(modes, []string{"cache"}):
 		missing["rtsp"] = "splitter or passthrough"
-	case slices.Equal(modes, []string{"splitter"}) && !slices.ContainsFunc(c.vod.Titles, mayUseOrigin):
+	case slices.Equal(modes, []string{"splitter"}) && !slices.ContainsFunc(c.vod.Mounts, mayUseOrigin):
 		missing["http"] = "cache or passthrough"
 	}
 	return func() (all []alert.Alert) {

@@ -18,7 +18,6 @@ import (
 
 	"weir/cmd/weir/internal/cli"
 	"weir/cmd/weir/internal/node/service"
-	"weir/proxy"
 	"weir/proxy/server/admin"
 	"weir/proxy/server/cluster"
 	"weir/proxy/sys/inherit"
@@ -147,7 +146,6 @@ func (n *Node) serveUpgrade(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, err.Error(), http.StatusConflict)
 		return
 	}
-	w.Header().Set("Content-Type", "application/json")
 	writeJSON(w, map[string]int{"pid": successor.PID})
 }
 
@@ -163,6 +161,9 @@ func (n *Node) handOver(successor *inherit.Successor, parts *service.Group, sign
 	down := make(chan error, 1)
 	go func() {
 		parts.StopPart("front")
+		if n.splitter != nil {
+			n.splitter.ReleaseExclusive(context.Background())
+		}
 		close(n.drained)
 		if n.splitter != nil {
 			n.splitter.AwaitNewProcess(context.Background())
@@ -247,10 +248,15 @@ func (n *Node) releaseResources(successor *inherit.Successor, parts *service.Gro
 		parts.StopPart("shared") // it needs the cluster to the end
 		parts.StopPart("cluster")
 	})
-	for _, p := range n.Parts {
-		if y, ok := p.Part.(proxy.UpgradeReleaser); ok {
-			wg.Go(y.Yield)
-		}
+	wg.Go(n.balancer.Yield)
+	if n.cache != nil {
+		wg.Go(func() {
+			n.cache.Yield()
+			successor.ReleaseCache()
+		})
+	}
+	if n.splitter != nil {
+		wg.Go(n.splitter.Yield)
 	}
 }
 

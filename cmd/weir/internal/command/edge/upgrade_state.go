@@ -35,8 +35,7 @@ type upgradeHandoffState struct {
 	Older  []streamHandoffEndpoint
 	Shared []replicated.Entry // the sources and bans of the cluster
 
-	// IsFrozen says that the admin API of the old process accepts no more changes. Releases 1 to 3 lack this
-	// field and those below.
+	// IsFrozen says that the admin API of the old process accepts no more changes.
 	IsFrozen     bool
 	Kicked       []string          // IDs of publishers that are still connected to Older
 	OriginDrains []string          // names
@@ -90,7 +89,6 @@ func (n *Node) restoreState() error {
 			return err
 		}
 	}
-	n.reloader.initial = sourceTargets(n.reloader.storedSources.mergeInto(n.reloader.configured))
 	if !n.inherited.IsSuccessor() {
 		return nil
 	}
@@ -113,15 +111,12 @@ func (n *Node) restoreState() error {
 	return nil
 }
 
-// isOldProcessWritable reports whether an upgrade has started this process, and the old one still accepts changes.
-func (n *Node) isOldProcessWritable() bool { return n.inherited.IsSuccessor() && !n.handed.IsFrozen }
-
 // successorListTimeout is how long the new process of an upgrade waits for channel lists that it has not inherited.
 // The old process waits for a minute.
 const successorListTimeout = 45 * time.Second
 
-// inheritLists takes the channels of the old process, and loads the lists in the background. A release may be unable to
-// pass them. The upgrade then fails unless every list loads.
+// inheritLists takes the channels of the old process, and loads the lists in the background. If the old process does
+// not answer, the upgrade fails unless every list loads.
 func (n *Node) inheritLists(ctx context.Context) error {
 	if len(n.initialLists) == 0 {
 		return nil
@@ -144,15 +139,29 @@ func (n *Node) inheritLists(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
+// inheritVerdicts takes what the origins have told the old process about its viewers. Without that, they are checked
+// again, so a failure does not end the upgrade.
+func (n *Node) inheritVerdicts(ctx context.Context) {
+	old := n.older.newest()
+	if n.cache == nil || old == nil {
+		return
+	}
+	c := old.dial(ctx, verdictsRequest)
+	if c == nil { // it has no cache, or makes no checks
+		return
+	}
+	defer c.Close()
+	c.SetDeadline(time.Now().Add(handoffResultTimeout)) // the read fails too
+	if err := n.cache.ImportVerdicts(c); err != nil {
+		n.log.Warn("cannot take over the verdicts of the old process; its viewers are checked again", zap.Error(err))
+	}
+}
+
 // catchUp runs in the new process of an upgrade. Once the old process has closed its admin API and left the cluster, it
 // picks up what that has accepted since it copied its state.
 func (n *Node) catchUp(ctx context.Context) {
 	if !proxy.Wait(ctx, n.inherited.Released()) {
 		return
-	}
-	if n.isOldProcessWritable() {
-		defer n.changes.open()
-		n.store.RemoveTempFiles(n.log)
 	}
 	if old := n.older.newest(); old != nil {
 		old.copyBlocks(n.admission)

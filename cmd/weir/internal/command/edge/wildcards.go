@@ -1,6 +1,7 @@
 package edge
 
 import (
+	"errors"
 	"fmt"
 	"net/url"
 	"slices"
@@ -23,22 +24,41 @@ const (
 // here either have wildcards or reject them.
 func (c *Config) wildcardWarnings() (warnings []string) {
 	check := func(flag, remedy string, entries []string) {
-		for _, entry := range entries {
-			escaped, _, _ := strings.Cut(entry, "=")
-			if path, _ := url.PathUnescape(escaped); strings.Contains(path, "*") {
-				warnings = append(warnings, wildcardWarning(flag, path, remedy))
-			}
+		for _, path := range wildcardPaths(entries) {
+			warnings = append(warnings, wildcardWarning(flag, path, remedy))
 		}
 	}
-	entriesOf := func(flag string) []string { return pathrule.SplitEntries(c.Flags.Lookup(flag).Value.String()) }
 	check("source", sourceRemedy, c.Origins.Sources)
 	check("origin", prefixRemedy, c.originPaths())
 	check("admission.anonymous", prefixRemedy, c.Admission.Anonymous)
-	check("front.poster", prefixRemedy, entriesOf("front.poster"))
-	check("srt.passphrase", prefixRemedy, entriesOf("srt.passphrase"))
+	check("front.poster", prefixRemedy, c.entriesOf("front.poster"))
 	check("m3u", prefixRemedy, *c.lists)
 	check("channel", nameRemedy, c.vod.Channels)
 	return warnings
+}
+
+// validatePassphrasePaths rejects a * in -srt.passphrase, which would leave the streams without a passphrase.
+func (c *Config) validatePassphrasePaths() error {
+	var errs []error
+	for _, path := range wildcardPaths(c.entriesOf("srt.passphrase")) {
+		errs = append(errs, errors.New(wildcardWarning("srt.passphrase", path, prefixRemedy)))
+	}
+	return errors.Join(errs...)
+}
+
+func (c *Config) entriesOf(flag string) []string {
+	return pathrule.SplitEntries(c.Flags.Lookup(flag).Value.String())
+}
+
+// wildcardPaths returns the paths with a * among entries of the form PATH=VALUE.
+func wildcardPaths(entries []string) (paths []string) {
+	for _, entry := range entries {
+		escaped, _, _ := strings.Cut(entry, "=")
+		if path, _ := url.PathUnescape(escaped); strings.Contains(path, "*") {
+			paths = append(paths, path)
+		}
+	}
+	return paths
 }
 
 func wildcardWarning(flag, path, remedy string) string {
@@ -70,7 +90,7 @@ func (c *Config) warnings() []string {
 			all = append(all, "-origin or -source: the header "+text)
 		}
 	}
-	all = slices.Concat(all, c.Origins.FolderWarnings(), c.credentialWarnings(), c.servedSecretWarnings())
+	all = slices.Concat(all, c.Origins.FolderWarnings(), c.credentialWarnings())
 	if c.rules.NeedsHTTPS() && c.Front.HTTPS == "" && len(c.Front.Trusted()) == 0 {
 		all = append(all, "-rule: no request can satisfy https-only; set -https, or name the balancer that "+
 			"terminates TLS in -trusted-proxies")

@@ -24,7 +24,6 @@ func TestSyntaxWithoutMeaningGetsAWarning(t *testing.T) {
 		"origin: 'http://h#max=1,path=/cam/*'":         "-origin /cam/*: .* name the folder",
 		"admission.anonymous: [/a, /cam/*]":            "-admission.anonymous /cam/*: .* name the folder",
 		"front.poster: {/cam/*: a file}":               "-front.poster /cam/*: .* name the folder",
-		"srt.passphrase: {/cam/*: '0123456789'}":       "-srt.passphrase /cam/*: .* name the folder",
 		"m3u: {/cam/*: 'http://h/list'}":               "-m3u /cam/*: .* name the folder",
 		"channel: {/cam/*: a file}":                    "-channel /cam/*: .* without",
 		"rule: {'/*.(ts|m4s)': {ttl: 1h}}":             "no regular expressions",

@@ -44,6 +44,9 @@ func SignCommand(_ context.Context, in cli.CommandInvocation) error {
 	if strings.Contains(s.claim.Path, "*") {
 		fmt.Fprintln(in.Stderr, "warning: -path: * is not a wildcard here; name the folder, as in /live/")
 	}
+	if decoded, err := url.PathUnescape(s.claim.Path); err == nil && decoded != s.claim.Path {
+		fmt.Fprintf(in.Stderr, "warning: -path: %% is part of the name here; did you mean %q?\n", decoded)
+	}
 	keys, err := textfile.ReadFile(s.keys, textfile.SmallLimit)
 	if errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("-keys: %w: a key is a line with a name and at least 32 characters, such as \"k1 "+

@@ -1,8 +1,7 @@
 // Package api serves version 1 of the admin API, which openapi.yaml specifies.
 //
-// Its only state is the history of the load, and it leaves authorization to package admin. Where a released route does
-// the work, such as a ban or a purge, the API calls that route in process and converts the response. Handlers report
-// errors as *problem.Details. In a cluster, viewers, bans and loads are requested from the other edges on demand.
+// Its only state is the history of the load, and it leaves authorization to package admin. Handlers report errors as
+// *problem.Details. In a cluster, viewers, bans and loads are requested from the other edges on demand.
 package api
 
 import (
@@ -14,20 +13,22 @@ import (
 	"errors"
 	"io"
 	"net/http"
-	"net/url"
+	"net/netip"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"go.yaml.in/yaml/v3"
 
 	"weir/admission"
+	"weir/cache"
 	"weir/cmd/weir/internal/node/chain"
 	"weir/cmd/weir/internal/node/channellist"
+	"weir/passthrough"
 	"weir/passthrough/origin"
-	"weir/proxy"
 	"weir/proxy/format/problem"
 	"weir/proxy/monitor/outcome"
 	"weir/proxy/monitor/stream"
@@ -43,14 +44,24 @@ const Prefix = "/api/v1"
 // RetryAfter is the Retry-After header of a change that is refused for now, in seconds.
 const RetryAfter = "1"
 
+// An Operator carries out orders for admission control in all processes of this node, and stores the bans.
+type Operator interface {
+	admission.Operator
+	Ban(p netip.Prefix, d time.Duration) (until time.Time, err error)
+}
+
 // Config holds the API's dependencies.
 type Config struct {
 	Admin       *admin.Admin
-	Parts       []admin.NamedPart
 	Gate        *admission.Gate
+	Operator    Operator
+	Splitter    *splitter.Splitter // nil if it is not in -mode
+	Cache       *cache.Cache       // likewise
+	Relay       *passthrough.Relay // likewise
+	Members     *cluster.Cluster   // nil unless the node is in a cluster
 	Outcomes    *outcome.Recorder
 	Balancer    *origin.Balancer
-	Cluster     *cluster.Cluster // nil unless the node is in a cluster that has keys
+	Cluster     *cluster.Cluster // Members if that has keys, and otherwise nil
 	Bans        BanStore         // nil if Cluster is
 	Roster      *roster.Roster   // likewise
 	Sources     SourceStore
@@ -68,6 +79,8 @@ type Config struct {
 
 	CertificateName func() string
 	KeepsState      func() bool
+	// Reload applies the changed configuration. Its errors are like those of RecordToken.
+	Reload func() (ReloadResult, error)
 	// SetLadder stores and applies a ladder, or with nil removes it. Its errors are like those of RecordToken.
 	SetLadder func(path string, members []string) error
 	// RecordToken adds a record at all edges, and stores it. Errors that the client can correct are *problem.Details.
@@ -85,8 +98,7 @@ type Server struct {
 	http.Handler
 
 	cfg      Config
-	splitter *splitter.Splitter // nil if it is not in -mode
-	channels []string           // paths of the linear channels
+	channels []string // paths of the linear channels
 	states   *stream.StateTracker
 	process  *prometheus.Registry // has only the process metrics, which are cheap to gather
 	tests    chan struct{}        // a semaphore for source tests
@@ -106,7 +118,6 @@ func New(cfg Config) *Server {
 	s.states.Alerts.Add(s.healthAlerts, s.pushAlerts, s.timeshiftAlerts, s.viewerAlerts, cfg.Outcomes.BalancerAlerts)
 	s.states.Alerts.Add(s.receptionAlerts)
 	s.process.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
-	s.splitter, _ = s.part("splitter").(*splitter.Splitter)
 	cfg.Metrics.MustRegister(&receptionCollector{server: s})
 	mux := http.NewServeMux()
 	for pattern, h := range s.routes() {
@@ -155,6 +166,8 @@ func (s *Server) routes() map[string]handler {
 		"GET /bans":                 returning(s.listBans),
 		"PUT /bans/{address...}":    noContent(s.addBan),
 		"DELETE /bans/{address...}": noContent(s.liftBan),
+		"GET /blocks":               returning(s.listBlocks),
+		"DELETE /blocks/{addr...}":  noContent(s.liftBlocks),
 		"GET /tokens":               returning(s.listTokens),
 		"POST /tokens":              s.createToken,
 		"DELETE /tokens/{id}":       noContent(s.revokeToken),
@@ -295,78 +308,4 @@ func readJSON(r *http.Request, v any) error {
 
 func badRequest(format string, args ...any) error {
 	return problem.New(http.StatusBadRequest, format, args...)
-}
-
-// part returns the part with the given name, or nil.
-func (s *Server) part(name string) proxy.Part {
-	for _, p := range s.cfg.Parts {
-		if p.Name == name {
-			return p.Part
-		}
-	}
-	return nil
-}
-
-// statusOf converts the status of a part to T, which has the fields that the API promises.
-func statusOf[T any](p proxy.Part) (status T, err error) {
-	b, err := json.Marshal(p.Status())
-	if err == nil {
-		err = json.Unmarshal(b, &status)
-	}
-	return status, err
-}
-
-// A legacyRouteRequest is a request to a released route.
-type legacyRouteRequest struct {
-	method, path string
-	query        url.Values
-	body         []byte // JSON
-}
-
-// call sends c with the credentials of r, and decodes a JSON response into result unless that is nil. An error
-// response also becomes the error.
-func (s *Server) call(r *http.Request, c legacyRouteRequest, result any) error {
-	req := r.Clone(r.Context())
-	req.Method, req.URL = c.method, &url.URL{Path: c.path, RawQuery: c.query.Encode()}
-	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(c.body)), int64(len(c.body))
-	req.Header.Set("Content-Type", "application/json")
-	req.Header.Del("Accept")
-	res := Record(s.cfg.Admin, req)
-	var err error
-	if result != nil && res.Headers.Get("Content-Type") == "application/json" {
-		err = json.Unmarshal(res.Body, result)
-	}
-	switch code := res.Code; {
-	case code >= http.StatusBadRequest:
-		return problem.New(code, "%s", strings.TrimSpace(string(res.Body)))
-	case code >= http.StatusMultipleChoices: // the mux redirects a path with an element such as ".."
-		return badRequest("invalid path")
-	}
-	return err
-}
-
-// A Response is an in-memory [http.ResponseWriter]. Its JSON form is shared with other releases.
-type Response struct {
-	Code    int
-	Headers http.Header
-	Body    []byte
-}
-
-// Record returns the response of h to r.
-func Record(h http.Handler, r *http.Request) *Response {
-	res := &Response{Code: http.StatusOK, Headers: http.Header{}}
-	h.ServeHTTP(res, r)
-	return res
-}
-
-// Header implements http.ResponseWriter.
-func (r *Response) Header() http.Header { return r.Headers }
-
-// WriteHeader implements http.ResponseWriter.
-func (r *Response) WriteHeader(code int) { r.Code = code }
-
-// Write implements http.ResponseWriter.
-func (r *Response) Write(b []byte) (int, error) {
-	r.Body = append(r.Body, b...)
-	return len(b), nil
 }

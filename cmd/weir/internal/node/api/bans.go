@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"time"
 
+	"weir/admission"
 	"weir/admission/addresses"
 	"weir/proxy/format/problem"
 )
@@ -30,19 +31,15 @@ type Ban struct {
 
 func (b Ban) key() string { return b.Address + " " + strconv.FormatBool(b.IsManual) }
 
-// An edgeBans is the list of one edge's bans.
-type edgeBans struct {
-	Bans []struct {
-		Address, By string
-		Left        float64 `json:"left_s"`
-	}
-	More bool
-}
-
 // listBans lists an address that several edges have banned once, with its longest ban.
 func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
+	isWanted, err := addressFilter(r)
+	if err != nil {
+		return ListPage[Ban]{}, err
+	}
 	query := url.Values{"limit": {strconv.Itoa(maxLimit)}}
-	lists, unreachable, err := askEdges[edgeBans](s, r, toAll(http.MethodGet, "/admission/bans", query))
+	lists, unreachable, err := askEdges(s, r, s.cfg.Gate.ListBans(maxLimit),
+		toAll(http.MethodGet, "/admission/bans", query))
 	if err != nil {
 		return ListPage[Ban]{}, err
 	}
@@ -50,6 +47,9 @@ func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
 	for _, list := range lists {
 		isTruncated = isTruncated || list.More
 		for _, b := range list.Bans {
+			if !isWanted(b.Address) {
+				continue
+			}
 			until := time.Now().Add(time.Duration(b.Left * float64(time.Second))).Round(time.Second)
 			if ban := (Ban{b.Address, until, b.By != ""}); until.After(bans[ban.key()].Until) {
 				bans[ban.key()] = ban
@@ -61,22 +61,42 @@ func (s *Server) listBans(r *http.Request) (ListPage[Ban], error) {
 	return page, err
 }
 
-func banRequest(r *http.Request) legacyRouteRequest {
-	return legacyRouteRequest{method: r.Method, path: "/admission/bans/" + r.PathValue("address"), query: r.URL.Query()}
+// addressFilter returns a function that reports whether an address or prefix overlaps the parameter address of r, if r
+// has that.
+func addressFilter(r *http.Request) (func(address string) bool, error) {
+	text := r.URL.Query().Get("address")
+	if text == "" {
+		return func(string) bool { return true }, nil
+	}
+	wanted, err := addresses.ParseBan(text)
+	if err != nil {
+		return nil, badRequest("address: %v", err)
+	}
+	return func(address string) bool {
+		p, err := addresses.ParseBan(address)
+		return err == nil && p.Overlaps(wanted)
+	}, nil
 }
 
-// addBan bans an address on this edge, which validates the request, and then in the cluster.
+// addBan bans an address on this edge, and then in the cluster.
 func (s *Server) addBan(r *http.Request) error {
 	isCluster, err := s.coversCluster(r)
 	if err != nil {
 		return err
 	}
-	var result struct{ Until time.Time }
-	if err := s.call(r, banRequest(r), &result); err != nil || !isCluster {
+	p, err := addresses.ParseBan(r.PathValue("address"))
+	if err != nil {
+		return badRequest("%v", err)
+	}
+	d, err := admission.ParseFor(r.URL.Query(), admission.DefaultBanDuration)
+	if err != nil {
 		return err
 	}
-	p, _ := addresses.ParseBan(r.PathValue("address"))
-	return s.cfg.Bans.Ban(p, result.Until)
+	until, err := s.cfg.Operator.Ban(p, d)
+	if err != nil || !isCluster {
+		return err
+	}
+	return s.cfg.Bans.Ban(p, until)
 }
 
 // liftBan lifts a ban of the cluster, and those that single edges have, such as automatic ones.
@@ -85,13 +105,13 @@ func (s *Server) liftBan(r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	lift := banRequest(r)
-	localErr := s.call(r, lift, nil)
-	p, err := addresses.ParseBan(r.PathValue("address"))
+	address := r.PathValue("address")
+	_, localErr := s.cfg.Operator.LiftBan(address)
+	p, err := addresses.ParseBan(address)
 	if !isCluster || err != nil {
 		return localErr
 	}
-	responses := s.callPeers(r, toAll(lift.method, lift.path, nil))
+	responses := s.callPeers(r, toAll(http.MethodDelete, "/admission/bans/"+address, nil))
 	wasBanned, err := s.cfg.Bans.Lift(p)
 	if err != nil {
 		return err

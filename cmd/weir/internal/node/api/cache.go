@@ -1,9 +1,8 @@
 package api
 
 import (
+	"cmp"
 	"net/http"
-	"net/url"
-	"strconv"
 
 	"weir/cache"
 	"weir/cache/purge"
@@ -26,14 +25,13 @@ type CacheStats struct {
 	HitRatio *float64 `json:"hit_ratio,omitempty"` // by bytes
 }
 
-var errNoCache = problem.New(http.StatusConflict, "this needs cache in -mode")
+var errNoCache = problem.New(http.StatusConflict, "this edge has no cache; add cache to -mode")
 
 func (s *Server) cache(*http.Request) (CacheStats, error) {
-	part := s.part("cache")
-	if part == nil {
+	if s.cfg.Cache == nil {
 		return CacheStats{}, errNoCache
 	}
-	c := part.Status().(cache.Status)
+	c := s.cfg.Cache.Status().(cache.Status)
 	return CacheStats{
 		Hits: c.Hits - c.ErrorHits, Errors: c.ErrorHits,
 		Stale: c.Stale, Misses: c.Misses, Passed: c.Passed, Objects: c.Objects,
@@ -49,19 +47,16 @@ func CacheBytes(c cache.Status) (sent, filled int64) {
 }
 
 func (s *Server) listObjects(r *http.Request) (page ListPage[purge.CachedObjectStatus], err error) {
-	if s.part("cache") == nil {
+	if s.cfg.Cache == nil {
 		return page, errNoCache
 	}
-	var list struct {
-		Objects []purge.CachedObjectStatus
-		More    bool
+	prefix, err := purge.ParsePrefix(cmp.Or(r.URL.Query().Get("prefix"), "/"))
+	if err != nil {
+		return page, badRequest("%v", err)
 	}
-	query := url.Values{"prefix": {r.URL.Query().Get("prefix")}, "limit": {strconv.Itoa(maxLimit)}}
-	if err := s.call(r, legacyRouteRequest{method: http.MethodGet, path: "/cache/objects", query: query}, &list); err != nil {
-		return page, err
-	}
-	page, err = pageOf(r, list.Objects, func(o purge.CachedObjectStatus) string { return o.Key + " " + o.Variant })
-	page.Truncated = list.More
+	objects, isTruncated := s.cfg.Cache.ListObjects(prefix, maxLimit)
+	page, err = pageOf(r, objects, func(o purge.CachedObjectStatus) string { return o.Key + " " + o.Variant })
+	page.Truncated = isTruncated
 	return page, err
 }
 
@@ -71,12 +66,17 @@ type PurgeResult struct {
 }
 
 func (s *Server) purge(r *http.Request) (result PurgeResult, err error) {
-	if s.part("cache") == nil {
+	if s.cfg.Cache == nil {
 		return result, errNoCache
 	}
-	body, err := readBody(r)
-	if err == nil {
-		err = s.call(r, legacyRouteRequest{method: http.MethodPost, path: "/cache/purge", body: body}, &result)
+	var req purge.Request
+	if err := readJSON(r, &req); err != nil {
+		return result, err
 	}
+	orders, err := req.Orders()
+	if err != nil {
+		return result, badRequest("%v", err)
+	}
+	result.Purged, err = s.cfg.Cache.Purge(r.Context(), orders)
 	return result, err
 }

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"weir/proxy"
 	"weir/proxy/monitor/stream"
 )
 
@@ -27,7 +26,7 @@ type ClusterNode struct {
 	Name     string        `json:"name"`
 	Role     string        `json:"role"`
 	State    string        `json:"state"`
-	Version  string        `json:"version,omitempty"` // empty for an older release, and for a node that has left
+	Version  string        `json:"version,omitempty"` // empty for a node that has left
 	Lost     bool          `json:"lost,omitempty"`    // it has left without notice
 	Since    time.Time     `json:"since"`
 	Started  time.Time     `json:"started"`
@@ -44,6 +43,7 @@ type ClusterPull struct {
 	Stream string `json:"stream"`          // as in stream.Key.String
 	Peer   string `json:"peer,omitempty"`  // the edge that it is pulled from; empty for an origin
 	Input  string `json:"input,omitempty"` // of a published stream, such as "primary publisher"; it has no origin
+	stream.Packaging
 }
 
 // maxListedPulls limits the pulls that are listed for one edge.
@@ -65,6 +65,7 @@ func listPulls(live []stream.ActiveStream) []ClusterPull {
 	pulls := make([]ClusterPull, len(live))
 	for i, r := range live {
 		pulls[i].Stream = r.String()
+		pulls[i].Packaging = r.Packaging
 		if peer, ok := strings.CutPrefix(r.Origin, "edge "); ok {
 			pulls[i].Peer = peer
 		}
@@ -82,26 +83,31 @@ func listPulls(live []stream.ActiveStream) []ClusterPull {
 // VersionTopic is the gossip topic on which each node retains the version of its program.
 const VersionTopic = "version"
 
-// versions returns the versions of the nodes by name.
-func (s *Server) versions(peers proxy.RetainingPeers) map[string][]byte {
-	all := maps.Collect(peers.Retained(VersionTopic))
-	all[s.nodeName()] = []byte(s.cfg.Admin.Summary().Version)
-	return all
+// listNodes returns the nodes of the cluster, without their loads.
+func (s *Server) listNodes() []ClusterNode {
+	nodes := []ClusterNode{}
+	if s.cfg.Members == nil {
+		return nodes
+	}
+	versions := maps.Collect(s.cfg.Members.Retained(VersionTopic))
+	versions[s.nodeName()] = []byte(s.cfg.Admin.Summary().Version)
+	for _, n := range s.cfg.Members.NodeStatuses() {
+		nodes = append(nodes, ClusterNode{
+			Name: n.Name, Role: string(n.Role), State: string(n.State), Version: string(versions[n.Name]),
+			Lost: n.Lost, Since: n.Since, Started: n.Started, Address: n.Address, Modes: n.Modes, Services: n.Services,
+		})
+	}
+	return nodes
 }
 
-func (s *Server) cluster(r *http.Request) (c Cluster, err error) {
-	var versions map[string][]byte
-	if part := s.part("cluster"); part != nil {
-		c, err = statusOf[Cluster](part)
-		c.Enabled = true
-		versions = s.versions(part.(proxy.RetainingPeers))
+func (s *Server) cluster(r *http.Request) (Cluster, error) {
+	c := Cluster{
+		Enabled: s.cfg.Members != nil, Name: s.nodeName(), Nodes: s.listNodes(), SharesSources: s.cfg.Cluster != nil,
 	}
-	c.Name, c.Nodes, c.SharesSources = s.nodeName(), append([]ClusterNode{}, c.Nodes...), s.cfg.Cluster != nil
 	loads, _ := askPeers[ClusterNode](s, r, toAll(http.MethodGet, controlLoadPath, nil))
 	loads[c.Name], _ = s.ownLoad(r)
 	for i := range c.Nodes {
 		n := &c.Nodes[i]
-		n.Version = string(versions[n.Name])
 		n.Load, n.Pulls, n.Redirect = loads[n.Name].Load, loads[n.Name].Pulls, loads[n.Name].Redirect
 	}
 	for _, n := range loads {
@@ -109,5 +115,5 @@ func (s *Server) cluster(r *http.Request) (c Cluster, err error) {
 			c.Viewers += n.Load.Viewers
 		}
 	}
-	return c, err
+	return c, nil
 }

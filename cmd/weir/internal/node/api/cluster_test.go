@@ -3,12 +3,15 @@
 package api
 
 import (
+	"encoding/json"
 	"fmt"
-	"slices"
+	"reflect"
+	"regexp"
 	"testing"
 	"time"
 
 	"weir/proxy/monitor/stream"
+	"weir/proxy/proxytest"
 )
 
 func TestListedPullsAreBounded(t *testing.T) {
@@ -17,8 +20,12 @@ func TestListedPullsAreBounded(t *testing.T) {
 		{Key: stream.Key{Path: "/here"}, Origin: "primary publisher"},
 		{Key: stream.Key{Path: "/there"}, Origin: "backup publisher at edge c"},
 	}
-	want := []ClusterPull{{"/here", "", "primary publisher"}, {"/a", "b", ""}, {"/there", "c", "backup publisher"}}
-	if got := listPulls(live); !slices.Equal(got, want) {
+	want := []ClusterPull{
+		{Stream: "/here", Input: "primary publisher"},
+		{Stream: "/a", Peer: "b"},
+		{Stream: "/there", Peer: "c", Input: "backup publisher"},
+	}
+	if got := listPulls(live); !reflect.DeepEqual(got, want) {
 		t.Errorf("pulls %v", got)
 	}
 	for i := range 5000 {
@@ -28,6 +35,24 @@ func TestListedPullsAreBounded(t *testing.T) {
 		t.Errorf("%d pulls, the last %v", len(got), got[len(got)-1])
 	}
 }
+
+func TestStreamsAndPullsNameThePackager(t *testing.T) {
+	for want, p := range map[string]stream.Packaging{
+		`"packager":"b","spares":["a","c"]`: {Packager: "b", Spares: []string{"a", "c"}},
+		``:                                  {},
+	} {
+		pulls := listPulls([]stream.ActiveStream{{Packaging: p}})
+		for _, object := range []any{pulls[0], Stream{Stats: stream.Stats{Packaging: p}}} {
+			text, err := json.Marshal(object)
+			proxytest.Must(t, err)
+			if got := packagingFields.Find(text); string(got) != want {
+				t.Errorf("%s has %q, want %q", text, got, want)
+			}
+		}
+	}
+}
+
+var packagingFields = regexp.MustCompile(`"packager":"\w*"(,"spares":\[.*?\])?|"spares":`)
 
 func TestHistoryKeepsLastHour(t *testing.T) {
 	var l loadSampleLog

@@ -207,7 +207,7 @@ func (e *explainer) explainHTTP() {
 		e.explainFile(next)
 		return
 	}
-	isKnown, mayBeFile := e.splitter.Precedence(route)
+	isKnown, mayBeFile := e.cfg.Splitter.Precedence(route)
 	isFileFirst := mayBeFile && len(e.Origins) > 0
 	if isFileFirst && !isKnown {
 		e.explainFile(next)
@@ -288,7 +288,7 @@ func (e *explainer) explainFile(mode string) {
 	case hasTTL && ttl == 0:
 		e.Reason += "; ttl=0 bypasses the cache"
 	default:
-		e.explainCache(e.part("cache").(*cache.Cache))
+		e.explainCache(e.cfg.Cache)
 	}
 }
 
@@ -299,12 +299,12 @@ func (e *explainer) explainCache(c *cache.Cache) {
 		return
 	}
 	e.Learned = learned
-	e.explainKey(c.KeyOf(e.req))
+	e.explainKey(c.KeyOf(e.req), c.QuerySentFor(e.req))
 }
 
-func (e *explainer) explainKey(k keys.Key) {
+func (e *explainer) explainKey(k keys.Key, sentQuery string) {
 	name, query, hasQuery := strings.Cut(keys.Display(k.ID), "?")
-	keyed, sent := strings.Split(query, "&"), strings.Split(k.Query, "&")
+	keyed, sent := strings.Split(query, "&"), strings.Split(sentQuery, "&")
 	for parameter := range strings.SplitSeq(e.req.URL.RawQuery, "&") {
 		switch name, _, _ := strings.Cut(mask(parameter), "="); {
 		case parameter == "" || slices.Contains(keyed, parameter):

@@ -129,8 +129,8 @@ func (s *Server) sample(last *cumulativeLoadCounters) LoadSample {
 		sample.RequestRates = requestRates(last.statuses, now.statuses)
 		sample.CPUCores = ratio(now.cpuSeconds-last.cpuSeconds, now.at.Sub(last.at).Seconds())
 	}
-	if part := s.part("cache"); part != nil {
-		c := part.Status().(cache.Status)
+	if s.cfg.Cache != nil {
+		c := s.cfg.Cache.Status().(cache.Status)
 		now.sent, now.filled = CacheBytes(c)
 		sent, filled := now.sent-last.sent, now.filled-last.filled
 		sample.BitrateSpared = 8 * max(sent-filled, 0) / int64(sampleInterval/time.Second)

@@ -18,10 +18,10 @@ var (
 )
 
 func (s *Server) ladders() []stream.Ladder {
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return nil
 	}
-	return s.splitter.LadderConfigs()
+	return s.cfg.Splitter.LadderConfigs()
 }
 
 func (s *Server) listLadders(r *http.Request) (ListPage[stream.Ladder], error) {
@@ -80,14 +80,14 @@ func (s *Server) editLadder(r *http.Request, members []string) (l stream.Ladder,
 	switch {
 	case err != nil:
 		return l, 0, err
-	case s.splitter == nil:
+	case s.cfg.Splitter == nil:
 		return l, 0, errNoSplitter
 	case !l.Editable:
 		return l, 0, errLadderInConfig
 	case s.sourceTarget(l.Path) != "", slices.Contains(s.channels, l.Path):
 		return l, 0, errLadderAtSource
 	}
-	if err := s.splitter.CheckLadder(l.Path, members); err != nil {
+	if err := s.cfg.Splitter.CheckLadder(l.Path, members); err != nil {
 		return l, 0, badRequest("invalid ladder: %v", err)
 	}
 	l.Members, l.Error = members, ""
@@ -109,8 +109,8 @@ func (s *Server) deleteLadder(r *http.Request) error {
 
 // ladderOf returns the ladder that is or contains the stream at path, and its members. Both are empty if there is none.
 func (s *Server) ladderOf(path string) (ladder string, members []string) {
-	if s.splitter != nil {
-		if g := s.splitter.ResolveLadder(path); g != nil {
+	if s.cfg.Splitter != nil {
+		if g := s.cfg.Splitter.ResolveLadder(path); g != nil {
 			return g.Ladders[0], g.Members
 		}
 	}

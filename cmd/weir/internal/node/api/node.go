@@ -1,11 +1,11 @@
 package api
 
 import (
-	"errors"
 	"net/http"
 	"slices"
 
-	"weir/proxy/format/problem"
+	"go.uber.org/zap/zapcore"
+
 	"weir/proxy/monitor/alert"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/server/admin"
@@ -43,18 +43,8 @@ func (s *Server) node(r *http.Request) (NodeSummary, error) {
 
 // audience returns the number of viewers, and the bitrate to all of them.
 func (s *Server) audience() (viewers int, bitrate int64) {
-	load, _ := statusOf[struct { // has no value that can fail
-		Viewers    int
-		Publishers int
-		Guests     int
-		Sent       int64 `json:"sent_bits_per_second"`
-		Downloads  int64 `json:"download_bits_per_second"`
-	}](s.part("admission"))
-	load.Viewers -= load.Publishers
-	if load.Viewers+load.Guests == 0 {
-		return 0, 0 // the moving averages never quite reach 0
-	}
-	return load.Viewers, load.Sent + load.Downloads
+	viewers, egress := s.cfg.Gate.TotalAudience()
+	return viewers, int64(egress)
 }
 
 func (s *Server) resourceUsage() (cpuSeconds float64, memoryBytes int64) {
@@ -70,24 +60,27 @@ func (s *Server) resourceUsage() (cpuSeconds float64, memoryBytes int64) {
 	return cpuSeconds, memoryBytes
 }
 
+var logLevels = map[string]zapcore.Level{
+	"debug": zapcore.DebugLevel, "info": zapcore.InfoLevel, "warn": zapcore.WarnLevel, "error": zapcore.ErrorLevel,
+}
+
 func (s *Server) patchNode(r *http.Request) (NodeSummary, error) {
 	var patch struct {
 		Draining *bool  `json:"draining"`
 		LogLevel string `json:"log_level"`
 	}
-	err := readJSON(r, &patch)
-	if err == nil && patch.LogLevel != "" {
-		if !slices.Contains([]string{"debug", "info", "warn", "error"}, patch.LogLevel) {
+	if err := readJSON(r, &patch); err != nil {
+		return NodeSummary{}, err
+	}
+	if patch.LogLevel != "" {
+		level, ok := logLevels[patch.LogLevel]
+		if !ok {
 			return NodeSummary{}, badRequest("log_level must be debug, info, warn or error")
 		}
-		body := []byte(`{"level":"` + patch.LogLevel + `"}`)
-		err = s.call(r, legacyRouteRequest{method: http.MethodPut, path: "/log/level", body: body}, nil)
+		s.cfg.Admin.SetLogLevel(level)
 	}
-	if err == nil && patch.Draining != nil {
-		err = s.setDraining(r, "/admission/drain", *patch.Draining)
-	}
-	if err != nil {
-		return NodeSummary{}, err
+	if patch.Draining != nil {
+		s.cfg.Gate.SetDrain(*patch.Draining)
 	}
 	return s.node(r)
 }
@@ -95,7 +88,6 @@ func (s *Server) patchNode(r *http.Request) (NodeSummary, error) {
 // A Setting is the effective value of a flag, without secrets.
 type Setting struct {
 	Name         string `json:"name"`
-	Alias        string `json:"alias,omitempty"` // the name that the manual uses, if it differs
 	Value        string `json:"value"`
 	Source       string `json:"source,omitempty"` // where it was set; empty for a default
 	NeedsRestart bool   `json:"needs_restart,omitempty"`
@@ -117,14 +109,4 @@ type ReloadResult struct {
 	Warnings    []string `json:"warnings,omitempty"`
 }
 
-func (s *Server) reload(r *http.Request) (ReloadResult, error) {
-	var result struct {
-		ReloadResult
-		Mistakes []string
-	}
-	err := s.call(r, legacyRouteRequest{method: http.MethodPost, path: "/config/reload"}, &result)
-	if p, ok := errors.AsType[*problem.Details](err); ok && len(result.Mistakes) > 0 {
-		p.Detail, p.Errors = "the configuration was not reloaded", result.Mistakes
-	}
-	return result.ReloadResult, err
-}
+func (s *Server) reload(*http.Request) (ReloadResult, error) { return s.cfg.Reload() }

@@ -170,6 +170,11 @@ paths:
         The source is stored on all edges of the cluster, or else in -source-file or in memory. A running pull changes
         over within seconds. The status is 400 if the source is invalid, and 409 if the configuration or a channel list
         defines it, or if the storage is full.
+      parameters: &sourceScope
+        - name: scope
+          in: query
+          schema: {type: string, enum: [cluster, node], default: cluster}
+          description: With `node`, a source that the cluster does not have is stored only at this edge.
       requestBody:
         required: true
         content:
@@ -181,8 +186,9 @@ paths:
       operationId: patchSource
       summary: Change some fields of a source
       description: >-
-        Fields that the body lacks keep their value. A new `url` also replaces the credentials, and on another server
-        the `headers`.
+        Fields that the body lacks keep their value. A new `url` also replaces the credentials, unless
+        `keep_credentials` is set, and on another server the `headers`.
+      parameters: *sourceScope
       requestBody: &sourcePatch
         required: true
         content: {application/json: {schema: {$ref: "#/components/schemas/SourceInput"}}}
@@ -191,6 +197,7 @@ paths:
       operationId: deleteSource
       summary: Remove a source
       description: Current viewers stay, and no new ones join.
+      parameters: *sourceScope
       responses: &done {"204": {description: Done}, default: *problem}
   /source-tests:
     post:
@@ -255,6 +262,8 @@ paths:
         - {name: path, in: query, schema: {type: string}, description: "A stream, or a folder of streams."}
         - {name: address, in: query, schema: {type: string}, description: An IP address or prefix.}
         - {name: user, in: query, schema: {type: string}}
+        - {name: path_contains, in: query, schema: {type: string}, description: "A part of the path, in any case."}
+        - {name: user_contains, in: query, schema: {type: string}, description: "A part of the user, in any case."}
         - name: publishers
           in: query
           schema: {type: boolean, default: true}
@@ -281,12 +290,17 @@ paths:
       parameters:
         - {name: id, in: path, required: true, schema: {type: string}}
         - {name: for, in: query, schema: {type: string, default: 1m}, description: "A duration, such as 90s."}
+        - *scope
       responses: *done
   /bans:
     get:
       operationId: listBans
       summary: The banned addresses
-      parameters: [*scope, *limit, *cursor]
+      parameters:
+        - &overlaps {name: address, in: query, schema: {type: string}, description: Only those that overlap it.}
+        - *scope
+        - *limit
+        - *cursor
       responses:
         "200":
           description: A page of the newest 10,000 bans
@@ -312,6 +326,27 @@ paths:
     delete:
       operationId: unban
       summary: Lift a ban
+      responses: *done
+  /blocks:
+    get:
+      operationId: listBlocks
+      summary: The disconnected viewers that may not return to their stream yet
+      parameters: [*overlaps, *scope, *limit, *cursor]
+      responses:
+        "200":
+          description: A page of blocks
+          content:
+            application/json:
+              schema:
+                allOf: [*page, properties: {items: {type: array, items: {$ref: "#/components/schemas/Block"}}}]
+        default: *problem
+  /blocks/{addr}:
+    delete:
+      operationId: unblock
+      summary: End the blocks of an address on all edges
+      description: The status is 502 if an edge has not confirmed it. The others have then ended the blocks.
+      parameters:
+        - {name: addr, in: path, required: true, schema: {type: string}, description: An IP address or prefix.}
       responses: *done
   /tokens:
     get:
@@ -359,7 +394,9 @@ paths:
                       token: {type: string}
                       urls:
                         type: object
-                        description: As for a stream; for publishing, `rtsp`, `rtmp`, `srt`, `whip` and `browser`.
+                        description: >-
+                          As for a stream; for publishing, `rtsp`, `rtmp`, `srt`, `whip` and `browser`. It is empty for
+                          a folder of an HTTP origin whose manifest this edge has not served yet.
                         additionalProperties: {type: string}
         default: *problem
   /tokens/{id}:
@@ -842,6 +879,12 @@ components:
             lost_packets: {<<: *count, description: "Between the source and this edge, since the pull started."}
             lag_s: &lag {type: number, description: How far the media has fallen behind real time. Absent if 0.}
             loss_ratio: &loss {type: number, description: The share of the recent packets that were lost. Absent if 0.}
+            packager: &packager
+              type: string
+              description: >-
+                In a cluster, the node that packages the stream's HLS and DASH. An edge without such viewers may not
+                know it.
+            spares: &spares {<<: *texts, description: The nodes that can continue at once if the packager fails.}
             warnings:
               <<: *texts
               description: Why outputs cannot start or omit a track, and recent problems of SRT connections.
@@ -928,6 +971,11 @@ components:
               type: string
               description: How much of the past is kept, such as `2h`. It overrides `-timeshift`, and `0` records nothing.
             fallback: &fallback {type: boolean, description: "Lets encoders publish the path, and plays without them."}
+            keep_credentials:
+              type: boolean
+              description: >-
+                In a patch, a new `url` without credentials keeps the stored ones if it has the same scheme, host and
+                port. Otherwise it needs a `password`, which may be empty, if one is stored.
             backups:
               type: array
               description: In order of preference. A patch replaces all of them.
@@ -985,6 +1033,10 @@ components:
       type: object
       required: [address, until, manual]
       properties: {address: *text, until: *time, manual: {type: boolean, description: It was set by an operator.}}
+    Block:
+      type: object
+      required: [address, path, until]
+      properties: {address: *text, user: *text, path: *text, until: *time}
     ChannelList:
       type: object
       required: [path, location, channels, filtered, skipped]
@@ -1081,6 +1133,11 @@ components:
         reason: *text
         since: *time
         draining: {type: boolean}
+        drained_by:
+          type: array
+          items: {type: string, enum: [operator, agent]}
+          description: Only `weir agent -ready` on the origin's host ends the drain of an agent.
+        agent_lost: {type: boolean, description: "Its agent has crashed or is unreachable, so `load` is not current."}
         full: {type: boolean, description: "It is at a limit, or has just refused a viewer for lack of room."}
         streams: {<<: *texts, description: "The paths that it serves to this edge now, up to 1,000."}
         renumbered_playlists: {type: integer, description: Its playlists that continue those of another origin.}
@@ -1212,7 +1269,6 @@ components:
       required: [name, value]
       properties:
         name: *text
-        alias: {type: string, description: "The name that the manual uses, if it differs."}
         value: *text
         source: {type: string, description: Where it was set. Absent for a default.}
         needs_restart: {type: boolean, description: The configuration has a newer value.}
@@ -1351,7 +1407,7 @@ components:
               name: *text
               role: {type: string, example: edge}
               state: {type: string, example: alive}
-              version: {type: string, description: Absent if it has left or runs an older release.}
+              version: {type: string, description: Absent if it has left.}
               lost: {type: boolean, description: "Its state is `left`, because it has crashed or is unreachable."}
               since: *time
               started: *time
@@ -1370,6 +1426,8 @@ components:
                     stream: {type: string, description: The path and query.}
                     peer: {type: string, description: The edge that it is pulled from. Absent for an origin.}
                     input: {type: string, description: "Of a published stream: its publisher's role, or `fallback`."}
+                    packager: *packager
+                    spares: *spares
     Event:
       type: object
       description: Also the body of a webhook request.

@@ -2,7 +2,6 @@ package api
 
 import (
 	"encoding/json"
-	"errors"
 	"maps"
 	"net/http"
 	"slices"
@@ -35,9 +34,8 @@ const (
 	SilentEdge   UncountedReason = "does not respond"
 	departedEdge UncountedReason = "has just left the cluster, perhaps for an upgrade"
 	isolatedEdge UncountedReason = "has not found its cluster"
-	OlderEdge    UncountedReason = "runs an older release, and needs a drain of its own"
 	keylessEdge  UncountedReason = "is out of reach without -cluster.key-file, and needs a drain of its own"
-	OldProcess   UncountedReason = "has an old process that is stalled or of an older release"
+	OldProcess   UncountedReason = "has an old process that is stalled"
 )
 
 // rejoinTimeout is how long an edge that has left the cluster may be about to return from an upgrade.
@@ -54,11 +52,10 @@ func (o *OriginSessions) Add(other OriginSessions) {
 // ownOriginSessions also names the edges that this one has lost, of which an edge that has started since knows nothing.
 func (s *Server) ownOriginSessions(r *http.Request) (OriginSessions, error) {
 	own := s.cfg.OriginSessions(r.Context())
-	members, ok := s.part("cluster").(*cluster.Cluster)
-	if !ok {
+	if s.cfg.Members == nil {
 		return own, nil
 	}
-	for _, n := range members.Nodes() {
+	for _, n := range s.cfg.Members.Nodes() {
 		switch {
 		case n.Role != cluster.Edge || n.Self:
 		case n.State == cluster.Left && !n.Bye: // it may only be cut off
@@ -95,12 +92,8 @@ func (s *Server) originSessions(r *http.Request) (OriginSessions, error) {
 
 // sessionsIn decodes the response of an edge.
 func sessionsIn(res cluster.ControlResponse) (sessions OriginSessions) {
-	reason := SilentEdge
-	switch {
-	case res.Code == http.StatusOK && json.Unmarshal(res.Body, &sessions) == nil:
+	if res.Code == http.StatusOK && json.Unmarshal(res.Body, &sessions) == nil {
 		return sessions
-	case res.Code == http.StatusNotFound || errors.Is(res.Err, errors.ErrUnsupported):
-		reason = OlderEdge
 	}
-	return OriginSessions{Uncounted: []UncountedEdge{{res.Edge, reason}}}
+	return OriginSessions{Uncounted: []UncountedEdge{{res.Edge, SilentEdge}}}
 }

@@ -17,10 +17,12 @@ type Origin struct {
 	Reason      string    `json:"reason,omitempty"`
 	Since       time.Time `json:"since,omitzero"`
 	Draining    bool      `json:"draining"`
+	DrainedBy   []string  `json:"drained_by,omitempty"`
 	Full        bool      `json:"full"`
 	Streams     []string  `json:"streams,omitempty"`
 	Discovered  bool      `json:"discovered"`
 	Agent       string    `json:"agent,omitempty"`
+	IsAgentLost bool      `json:"agent_lost,omitempty"`
 	Weight      int       `json:"weight"`
 	Sessions    int       `json:"sessions"`
 	Load        *float64  `json:"load,omitempty"`
@@ -43,11 +45,15 @@ func (s *Server) listOrigins(r *http.Request) (ListPage[Origin], error) {
 			Draining: o.Word == "draining", Discovered: o.Discovered, Weight: o.Weight, Sessions: o.Sessions,
 			Load: o.Load, Dials: o.Dials, Failures: o.Failures, LastError: o.LastError, LastErrorAt: o.LastErrorAt,
 			Full: o.Full, Agent: o.Agent, Streams: o.Streams, Recent: o.Recent,
+			DrainedBy: o.DrainedBy, IsAgentLost: o.IsAgentLost,
 			RenumberedPlaylists: s.cfg.Balancer.PlaylistOffsets().CountAt(o.Name),
 		})
 	}
 	return pageOf(r, all, func(o Origin) string { return o.Name + " " + o.Scheme })
 }
+
+// NoteHeader warns that the drain of an origin has not reached the other edges of a cluster.
+const NoteHeader = "Weir-Note"
 
 func (s *Server) patchOrigin(w http.ResponseWriter, r *http.Request) (err error) {
 	var patch struct {
@@ -63,22 +69,14 @@ func (s *Server) patchOrigin(w http.ResponseWriter, r *http.Request) (err error)
 	if patch.Everywhere {
 		err = s.cfg.DrainEverywhere(r.PathValue("name"), *patch.Draining)
 	} else {
-		err = s.setDraining(r, "/origins/drain/"+r.PathValue("name"), *patch.Draining)
+		err = s.cfg.Balancer.SetDrain(r.PathValue("name"), *patch.Draining)
 	}
 	if err != nil {
 		return err
 	}
-	if !patch.Everywhere && s.part("cluster") != nil {
-		w.Header().Set("Weir-Note", "at this edge only; set everywhere for the whole cluster")
+	if !patch.Everywhere && s.cfg.Members != nil {
+		w.Header().Set(NoteHeader, "at this edge only; set everywhere for the whole cluster")
 	}
 	w.WriteHeader(http.StatusNoContent)
 	return nil
-}
-
-// setDraining starts or ends the drain at a released route.
-func (s *Server) setDraining(r *http.Request, path string, on bool) error {
-	if on {
-		return s.call(r, legacyRouteRequest{method: http.MethodPut, path: path}, nil)
-	}
-	return s.call(r, legacyRouteRequest{method: http.MethodDelete, path: path}, nil)
 }

@@ -6,7 +6,6 @@ import (
 	"net/url"
 	"strings"
 
-	"weir/proxy"
 	"weir/proxy/format/problem"
 	"weir/proxy/monitor/stream"
 	"weir/proxy/server/cluster"
@@ -15,8 +14,8 @@ import (
 // controlLoadPath is where other edges request this edge's load and pulls.
 const controlLoadPath = "/load"
 
-// routeControl registers the routes that other edges call to cover the cluster. The rest of the admin API is not open
-// to them.
+// routeControl registers the routes that other edges call to cover the cluster, besides those of admission
+// control. The rest of the admin API is not open to them.
 func (s *Server) routeControl() {
 	if s.cfg.Cluster == nil {
 		return
@@ -25,13 +24,6 @@ func (s *Server) routeControl() {
 	s.cfg.Cluster.HandleControl("GET "+controlSessionsPath, returning(s.ownOriginSessions))
 	s.cfg.Cluster.HandleControl("GET "+controlPushesPath,
 		returning(func(*http.Request) ([]stream.Push, error) { return s.ownPushes(), nil }))
-	gate := http.StripPrefix("/admission", s.part("admission").(proxy.AdminProvider).Admin())
-	for _, pattern := range []string{
-		"GET /admission/viewers", "DELETE /admission/viewers/{id}", "PUT /admission/blocks",
-		"GET /admission/bans", "DELETE /admission/bans/{address...}",
-	} {
-		s.cfg.Cluster.HandleControl(pattern, gate)
-	}
 }
 
 func (s *Server) nodeName() string { return s.states.Events.Node }
@@ -47,32 +39,34 @@ func (s *Server) coversCluster(r *http.Request) (bool, error) {
 	return false, badRequest("scope must be cluster or node")
 }
 
-func (c legacyRouteRequest) control() cluster.ControlRequest {
-	target := url.URL{Path: c.path, RawQuery: c.query.Encode()}
-	return cluster.ControlRequest{Method: c.method, Target: target.String()}
+// controlRequest returns a request for another edge.
+func controlRequest(method, path string, query url.Values) cluster.ControlRequest {
+	target := url.URL{Path: path, RawQuery: query.Encode()}
+	return cluster.ControlRequest{Method: method, Target: target.String()}
 }
 
-// toAll returns a requestFor function that sends every edge the same request.
-func toAll(method, path string, query url.Values) func(edge string) legacyRouteRequest {
-	return func(string) legacyRouteRequest { return legacyRouteRequest{method: method, path: path, query: query} }
+// A requestFunc returns the request for an edge.
+type requestFunc func(edge string) cluster.ControlRequest
+
+// toAll sends every edge the same request.
+func toAll(method, path string, query url.Values) requestFunc {
+	return func(string) cluster.ControlRequest { return controlRequest(method, path, query) }
 }
 
 // callPeers sends a request to each other edge, if there is a cluster.
-func (s *Server) callPeers(r *http.Request, requestFor func(edge string) legacyRouteRequest) []cluster.ControlResponse {
+func (s *Server) callPeers(r *http.Request, requestFor requestFunc) []cluster.ControlResponse {
 	if s.cfg.Cluster == nil {
 		return nil
 	}
 	requests := map[string]cluster.ControlRequest{}
 	for _, edge := range s.cfg.Cluster.OtherEdges() {
-		requests[edge] = requestFor(edge).control()
+		requests[edge] = requestFor(edge)
 	}
 	return s.cfg.Cluster.Control(r.Context(), requests)
 }
 
 // askPeers returns the other edges' JSON responses by name, and the names of those that gave none.
-func askPeers[T any](
-	s *Server, r *http.Request, requestFor func(edge string) legacyRouteRequest,
-) (results map[string]T, unreachable []string) {
+func askPeers[T any](s *Server, r *http.Request, requestFor requestFunc) (results map[string]T, unreachable []string) {
 	results = map[string]T{}
 	for _, res := range s.callPeers(r, requestFor) {
 		var result T
@@ -85,27 +79,24 @@ func askPeers[T any](
 	return results, unreachable
 }
 
-// askEdges is like askPeers, but includes this edge, and only this one with ?scope=node. Its error is the result.
+// askEdges is like askPeers, but adds own as the result of this edge, and asks no other with ?scope=node.
 func askEdges[T any](
-	s *Server, r *http.Request, requestFor func(edge string) legacyRouteRequest,
+	s *Server, r *http.Request, own T, requestFor requestFunc,
 ) (results map[string]T, unreachable []string, err error) {
-	var own T
 	isCluster, err := s.coversCluster(r)
-	if err == nil {
-		err = s.call(r, requestFor(s.nodeName()), &own)
-	}
-	if results = map[string]T{}; err == nil && isCluster {
+	results = map[string]T{}
+	if isCluster {
 		results, unreachable = askPeers[T](s, r, requestFor)
 	}
 	results[s.nodeName()] = own
 	return results, unreachable, err
 }
 
-// callPeer is like call, for another edge.
-func (s *Server) callPeer(r *http.Request, edge string, c legacyRouteRequest, result any) error {
+// callPeer sends a request to another edge, and decodes its JSON response. An error response becomes the error.
+func (s *Server) callPeer(r *http.Request, edge string, c cluster.ControlRequest, result any) error {
 	var responses []cluster.ControlResponse
 	if s.cfg.Cluster != nil {
-		responses = s.cfg.Cluster.Control(r.Context(), map[string]cluster.ControlRequest{edge: c.control()})
+		responses = s.cfg.Cluster.Control(r.Context(), map[string]cluster.ControlRequest{edge: c})
 	}
 	if len(responses) == 0 {
 		return problem.New(http.StatusNotFound, "the cluster has no edge %.63q", edge)

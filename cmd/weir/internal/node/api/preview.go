@@ -1,7 +1,6 @@
 package api
 
 import (
-	"cmp"
 	"context"
 	"net/http"
 	"net/netip"
@@ -45,17 +44,20 @@ func (s *Server) servePreview(w http.ResponseWriter, r *http.Request) error {
 // routePreview returns the mode that serves a preview, and completes the request for it. The path is that of a stream
 // of the splitter, or of a file of a cached or relayed stream.
 func (c streamCatalog) routePreview(v *proxy.Viewer) (http.Handler, error) {
-	if c.splitter != nil && c.has(v.Path) && !c.proxied[v.Path].isHTTP {
+	if c.cfg.Splitter != nil && c.has(v.Path) && !c.proxied[v.Path].isHTTP {
 		v.Path += "/live.mp4"
-		v.Route, v.StreamOnly = c.splitter.Resolve(v.Method, v.Path), true
-		return c.splitter, nil
+		v.Route, v.StreamOnly = c.cfg.Splitter.Resolve(v.Method, v.Path), true
+		return c.cfg.Splitter, nil
 	}
 	for path, p := range c.proxied {
 		if p.preview() != "" && pathrule.IsUnder(v.Path, path) {
-			return cmp.Or(c.part("cache"), c.part("passthrough")).(http.Handler), nil
+			if c.cfg.Cache != nil {
+				return c.cfg.Cache, nil
+			}
+			return c.cfg.Relay, nil
 		}
 	}
-	if c.splitter == nil {
+	if c.cfg.Splitter == nil {
 		return nil, errNoSplitter
 	}
 	return nil, errNoStream

@@ -60,8 +60,8 @@ func (s *Server) proxiedStreams() map[string]proxiedStream {
 
 // relayedRTSP returns the streams of the relayed RTSP sessions, by path.
 func (s *Server) relayedRTSP() map[string]proxiedStream {
-	relay, ok := s.part("passthrough").(*passthrough.Relay)
-	if !ok {
+	relay := s.cfg.Relay
+	if relay == nil {
 		return nil
 	}
 	all, declared, received := map[string]proxiedStream{}, relay.Declarations(), relay.Receptions()
@@ -170,21 +170,26 @@ func (p proxiedStream) stats() stream.Stats {
 	return s
 }
 
-// describeProxied adds what only a cached or relayed stream has. Its URLs have the origin's paths.
+// describeProxied adds what only a cached or relayed stream has.
 func (s *Server) describeProxied(r *http.Request, p proxiedStream, to *Stream) {
 	to.Kind, to.DeclaredBitrate, to.Preview = p.kind(), p.Bitrate, p.preview()
 	if to.Kind == KindCached {
 		to.CacheHitRatio = cmp.Or(hitRatio(p.CachedBytes, p.FilledBytes), new(0.0))
 		to.SparedBytes = max(p.CachedBytes-p.FilledBytes, 0)
 	}
-	to.URLs = map[string]string{}
-	bases := s.baseURLs(r)
+	to.URLs = s.proxiedURLs(r, p, "")
+}
+
+// proxiedURLs returns the URLs of a cached or relayed stream, which have the origin's paths, with a query.
+func (s *Server) proxiedURLs(r *http.Request, p proxiedStream, query string) map[string]string {
+	urls, bases := map[string]string{}, s.baseURLs(r)
 	add := func(key, scheme, path string) {
 		i := slices.IndexFunc(bases, func(u url.URL) bool { return strings.HasPrefix(u.Scheme, scheme) })
 		if i >= 0 && path != "" {
 			u := bases[i]
 			u.Path += path
-			to.URLs[key] = u.String()
+			u.RawQuery = query
+			urls[key] = u.String()
 		}
 	}
 	add("hls", "http", p.HLS)
@@ -195,4 +200,5 @@ func (s *Server) describeProxied(r *http.Request, p proxiedStream, to *Stream) {
 	if p.isRTSP {
 		add("rtsp", "rtsp", p.path)
 	}
+	return urls
 }

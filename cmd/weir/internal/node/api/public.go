@@ -59,7 +59,7 @@ func (a *PublicAddress) Set(text string) error {
 // playbackURLs returns the URLs of a stream at the public address.
 func (s *Server) playbackURLs(r *http.Request, k stream.Key, tracks []stream.Track) map[string]string {
 	bases := s.baseURLs(r)
-	if s.splitter == nil { // the other modes serve only the origin's own URLs
+	if s.cfg.Splitter == nil { // the other modes serve only the origin's own URLs
 		bases = slices.DeleteFunc(bases, func(u url.URL) bool { return proxy.Schemes[u.Scheme].HTTP })
 	}
 	return splitter.PlaybackURLs(bases, k, tracks)

@@ -12,7 +12,8 @@ import (
 func TestPublicAddress(t *testing.T) {
 	f := func(setting, certificate, want string) {
 		t.Helper()
-		s := Server{splitter: new(splitter.Splitter), cfg: Config{
+		s := Server{cfg: Config{
+			Splitter:        new(splitter.Splitter),
 			CertificateName: func() string { return certificate },
 			Listeners: []ViewerListener{
 				{"http", netip.MustParseAddrPort("[::]:80")}, {"https", netip.MustParseAddrPort("[::]:443")},

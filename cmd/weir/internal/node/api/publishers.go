@@ -10,8 +10,8 @@ import (
 
 func (s *Server) listPublishers(r *http.Request) (ListPage[stream.Publisher], error) {
 	var all []stream.Publisher
-	if s.splitter != nil {
-		all = s.splitter.Publishers()
+	if s.cfg.Splitter != nil {
+		all = s.cfg.Splitter.Publishers()
 	}
 	if path := r.URL.Query().Get("path"); path != "" {
 		all = slices.DeleteFunc(all, func(p stream.Publisher) bool { return p.Path != path })

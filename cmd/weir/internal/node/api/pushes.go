@@ -28,10 +28,10 @@ var (
 )
 
 func (s *Server) ownPushes() []stream.Push {
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return nil
 	}
-	return s.splitter.Pushes()
+	return s.cfg.Splitter.Pushes()
 }
 
 // clusterPushes returns this edge's pushes, with each stream as the edge that sends it describes it.
@@ -116,7 +116,7 @@ func (s *Server) checkEditable(id string) error {
 
 // savePush serves PUT, which replaces a push, and PATCH, which keeps the fields that the body lacks.
 func (s *Server) savePush(w http.ResponseWriter, r *http.Request) error {
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return errNoSplitter
 	}
 	body, err := readBody(r)
@@ -157,7 +157,7 @@ func (s *Server) editPush(id string, body []byte, isPatch bool) (code int, err e
 	if err != nil {
 		return 0, err
 	}
-	if err := s.splitter.CheckPush(id, c); err != nil {
+	if err := s.cfg.Splitter.CheckPush(id, c); err != nil {
 		return 0, badRequest("invalid push: %v", err)
 	}
 	return code, s.cfg.Pushes.SetPush(id, &c)

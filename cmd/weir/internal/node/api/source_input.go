@@ -7,6 +7,7 @@ import (
 	"strings"
 	"unicode"
 
+	"weir/proxy"
 	"weir/proxy/config/source"
 )
 
@@ -18,6 +19,8 @@ type sourceInput struct {
 	source.Config
 	credentials
 	Backups []backupInput `json:"backups"` // hides that of Config
+
+	KeepsCredentials bool `json:"keep_credentials"`
 }
 
 // credentials replace those in a URL, and need no escaping.
@@ -57,6 +60,11 @@ func patchTarget(old string, body []byte) (string, error) {
 	if in.URL = strings.TrimSpace(in.URL); in.URL == "" {
 		return "", badRequest("url is required, such as rtsp://10.0.0.9/stream1")
 	}
+	if in.KeepsCredentials {
+		if err := in.inheritCredentials(before.URL); err != nil {
+			return "", err
+		}
+	}
 	if in.Backups != nil {
 		in.Config.Backups = nil
 	}
@@ -68,6 +76,38 @@ func patchTarget(old string, body []byte) (string, error) {
 		in.Headers = before.Headers
 	}
 	return in.target()
+}
+
+// inheritCredentials adds the credentials of an old URL to a new one that has none. A password never follows the source
+// to another server.
+func (in *sourceInput) inheritCredentials(oldURL string) error {
+	address, options, _ := strings.Cut(in.URL, "#")
+	from, errFrom := url.Parse(oldURL)
+	to, errTo := url.Parse(address)
+	if cmp.Or(errFrom, errTo) != nil {
+		return nil // the balancer explains an invalid URL
+	}
+	if from.User == nil || to.User != nil || to.Host == "" {
+		return nil
+	}
+	password, isLogin := from.User.Password()
+	switch {
+	case isSameServer(from, to):
+		to.User = from.User
+	case password != "" && in.Password == nil:
+		return badRequest("the stored password is only for %s://%s; enter the password for the new server, or clear "+
+			"the user name", from.Scheme, from.Host)
+	case isLogin: // a user name alone may be a token
+		to.User = url.UserPassword(from.User.Username(), "")
+	}
+	in.URL = to.String() + "#" + options
+	return nil
+}
+
+// isSameServer reports whether two URLs have the same scheme, host and port.
+func isSameServer(a, b *url.URL) bool {
+	port := func(u *url.URL) string { return cmp.Or(u.Port(), proxy.Schemes[u.Scheme].Port) }
+	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && port(a) == port(b)
 }
 
 func (in *sourceInput) target() (_ string, err error) {

@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"weir/cmd/weir/internal/node/channellist"
-	"weir/proxy"
 	"weir/proxy/config/source"
 	"weir/proxy/format/problem"
 	"weir/proxy/monitor/stream"
+	"weir/splitter"
 )
 
 // A SourceStore changes the sources of a node. A target is a URL with options, as in -source. Errors that the client
@@ -22,10 +22,11 @@ import (
 type SourceStore interface {
 	// IsEditable reports whether the source at path was added through the admin API.
 	IsEditable(path string) bool
-	// SetSource stores and applies a source. An empty target removes it.
-	SetSource(path, target string) error
+	// SetSource stores and applies a source. An empty target removes it. A source that the cluster already has is
+	// changed there even without toCluster.
+	SetSource(path, target string, toCluster bool) error
 	// TrialUpstream returns an upstream that has only the given source. It changes nothing.
-	TrialUpstream(path, target string) (proxy.Upstream, error)
+	TrialUpstream(path, target string) (splitter.TrialUpstream, error)
 	// DisabledSources returns the sources that the balancer lacks, by path. The caller must not modify them.
 	DisabledSources() map[string]DisabledSource
 }
@@ -70,7 +71,9 @@ func redact(e source.Endpoint) RedactedEndpoint {
 	address, _, _ := strings.Cut(e.URL, "#")
 	if u, err := url.Parse(address); err == nil && u.Scheme != "" {
 		r.Server = u.Scheme + "://" + u.Host
-		if _, r.HasPassword = u.User.Password(); r.HasPassword { // a user name alone may be a token
+		password, isLogin := u.User.Password()
+		r.HasPassword = password != ""
+		if isLogin { // a user name alone may be a token
 			r.Username = u.User.Username()
 		}
 	}
@@ -141,14 +144,19 @@ func (s *Server) saveSource(w http.ResponseWriter, r *http.Request) error {
 	if err = cmp.Or(err, errBody); err != nil {
 		return err
 	}
-	code, err := s.editSource(path, body, r.Method == http.MethodPatch)
+	code, err := s.editSource(r, path, body)
 	if err != nil {
 		return err
 	}
 	return writeJSON(w, r, code, s.describeSource(path))
 }
 
-func (s *Server) editSource(path string, body []byte, isPatch bool) (code int, err error) {
+func (s *Server) editSource(r *http.Request, path string, body []byte) (code int, err error) {
+	isCluster, err := s.coversCluster(r)
+	if err != nil {
+		return 0, err
+	}
+	isPatch := r.Method == http.MethodPatch
 	s.editing.Lock()
 	defer s.editing.Unlock()
 	old := s.sourceTarget(path)
@@ -166,10 +174,14 @@ func (s *Server) editSource(path string, body []byte, isPatch bool) (code int, e
 	if err != nil {
 		return 0, err
 	}
-	return code, s.cfg.Sources.SetSource(path, target)
+	return code, s.cfg.Sources.SetSource(path, target, isCluster)
 }
 
 func (s *Server) deleteSource(r *http.Request) error {
+	isCluster, err := s.coversCluster(r)
+	if err != nil {
+		return err
+	}
 	s.editing.Lock()
 	defer s.editing.Unlock()
 	path, err := s.existingSource(r.PathValue("path"))
@@ -179,7 +191,7 @@ func (s *Server) deleteSource(r *http.Request) error {
 	if !s.cfg.Sources.IsEditable(path) {
 		return errNotEditable
 	}
-	return s.cfg.Sources.SetSource(path, "")
+	return s.cfg.Sources.SetSource(path, "", isCluster)
 }
 
 const (
@@ -217,7 +229,7 @@ func (s *Server) testSource(r *http.Request) (result stream.SourceTestResult, er
 	if err != nil {
 		return result, err
 	}
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return result, errNoSplitter
 	}
 	select {
@@ -228,5 +240,5 @@ func (s *Server) testSource(r *http.Request) (result stream.SourceTestResult, er
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), sourceTestTimeout)
 	defer cancel()
-	return s.splitter.TestSource(ctx, upstream, path), nil
+	return s.cfg.Splitter.TestSource(ctx, upstream, path), nil
 }

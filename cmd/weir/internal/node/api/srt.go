@@ -10,8 +10,8 @@ import (
 
 func (s *Server) listSRTConnections(r *http.Request) (ListPage[stream.SRTConnection], error) {
 	var all []stream.SRTConnection
-	if s.splitter != nil {
-		all = s.splitter.SRTConnections()
+	if s.cfg.Splitter != nil {
+		all = s.cfg.Splitter.SRTConnections()
 	}
 	if path := r.URL.Query().Get("path"); path != "" {
 		all = slices.DeleteFunc(all, func(c stream.SRTConnection) bool { return c.Path != path })

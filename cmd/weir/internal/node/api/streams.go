@@ -12,6 +12,7 @@ import (
 	"weir/proxy/config/source"
 	"weir/proxy/format/problem"
 	"weir/proxy/monitor/stream"
+	"weir/proxy/traffic/httprule"
 )
 
 // A StreamKind says where a stream comes from.
@@ -58,9 +59,9 @@ type streamCatalog struct {
 
 func (s *Server) newCatalog() streamCatalog {
 	c := streamCatalog{Server: s, running: map[string]stream.ActiveStream{}, active: s.states.Active()}
-	if s.splitter != nil {
-		c.disk = sync.OnceValue(s.splitter.TimeshiftDisk)
-		c.ladders = s.splitter.Ladders()
+	if s.cfg.Splitter != nil {
+		c.disk = sync.OnceValue(s.cfg.Splitter.TimeshiftDisk)
+		c.ladders = s.cfg.Splitter.Ladders()
 	}
 	others := slices.Concat(s.channels, c.ladders)
 	for _, r := range s.running() {
@@ -98,10 +99,10 @@ func (s *Server) newCatalog() streamCatalog {
 }
 
 func (s *Server) running() []stream.ActiveStream {
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return nil
 	}
-	return s.splitter.Running()
+	return s.cfg.Splitter.Running()
 }
 
 // union merges two sorted sets. It copies a only if b adds to it.
@@ -140,7 +141,7 @@ func (c streamCatalog) stats(name string) (s stream.Stats) {
 			s.Viewers = min(s.Viewers, c.cfg.Gate.StreamViewers(r.Path))
 		}
 	}
-	if c.splitter.IsTimeshifted(name) { // viewers of the past have a slot, but no feed
+	if c.cfg.Splitter.IsTimeshifted(name) { // viewers of the past have a slot, but no feed
 		s.Viewers = max(s.Viewers, c.cfg.Gate.StreamViewers(name))
 	}
 	return s
@@ -189,7 +190,18 @@ func (c streamCatalog) sourceOf(name string) source.Config {
 	return source.Parse(c.cfg.Balancer.SourceTarget(name))
 }
 
+// describe returns a stream without the tokens that a viewer has put into its path.
 func (c streamCatalog) describe(r *http.Request, name string) Stream {
+	s := c.describeAsNamed(r, name)
+	if path := httprule.RedactTokens(s.Path); path != s.Path && s.Kind != KindSource {
+		s.Path = path
+		s.Preview = ""
+		s.URLs = map[string]string{}
+	}
+	return s
+}
+
+func (c streamCatalog) describeAsNamed(r *http.Request, name string) Stream {
 	s := Stream{Key: stream.Key{Path: name}, Kind: KindDynamic, Status: c.status(name), Stats: c.stats(name)}
 	if running, ok := c.running[name]; ok {
 		s.Key = running.Key
@@ -209,8 +221,8 @@ func (c streamCatalog) describe(r *http.Request, name string) Stream {
 		s.URLs = map[string]string{} // it plays only at the origin's URL
 		return s
 	}
-	if c.splitter != nil && s.Query == "" {
-		s.Renditions = c.splitter.Renditions(name)
+	if c.cfg.Splitter != nil && s.Query == "" {
+		s.Renditions = c.cfg.Splitter.Renditions(name)
 	}
 	s.URLs = c.playbackURLs(r, s.Key, s.Tracks)
 	c.addTimeshift(r, &s)
@@ -235,10 +247,24 @@ func (s *Server) stream(r *http.Request) (Stream, error) {
 		return Stream{}, err
 	}
 	c := s.newCatalog()
-	if !c.has(k.String()) && r.URL.Query().Get("allow_missing") != "true" {
+	name, ok := c.find(k.String())
+	if !ok && r.URL.Query().Get("allow_missing") != "true" {
 		return Stream{}, errNoStream
 	}
-	return c.describe(r, k.String()), nil
+	return c.describe(r, name), nil
+}
+
+// find returns the stream that is listed under a name.
+func (c streamCatalog) find(listed string) (name string, ok bool) {
+	if c.has(listed) {
+		return listed, true
+	}
+	for name := range c.running {
+		if httprule.RedactTokens(name) == listed {
+			return name, true
+		}
+	}
+	return listed, false
 }
 
 func (s *Server) serveSnapshot(w http.ResponseWriter, r *http.Request) error {
@@ -246,10 +272,10 @@ func (s *Server) serveSnapshot(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if s.splitter == nil {
+	if s.cfg.Splitter == nil {
 		return errNoSplitter
 	}
-	frame, err := s.splitter.Snapshot(r.Context(), k)
+	frame, err := s.cfg.Splitter.Snapshot(r.Context(), k)
 	if err != nil {
 		return problem.New(http.StatusNotFound, "no snapshot: %v", err)
 	}

@@ -8,15 +8,15 @@ import (
 )
 
 func (s *Server) timeshift(*http.Request) (stream.TimeshiftDisk, error) {
-	return s.splitter.TimeshiftDisk(), nil
+	return s.cfg.Splitter.TimeshiftDisk(), nil
 }
 
 // addTimeshift adds the window of a time-shifted stream, and its URLs, which lie below that of the player.
 func (c streamCatalog) addTimeshift(r *http.Request, s *Stream) {
-	if s.Query != "" || !c.splitter.CanTimeshift() {
+	if s.Query != "" || !c.cfg.Splitter.CanTimeshift() {
 		return
 	}
-	s.Timeshift = c.splitter.Timeshift(r.Context(), s.Path, c.disk())
+	s.Timeshift = c.cfg.Splitter.Timeshift(r.Context(), s.Path, c.disk())
 	if base := s.URLs["player"]; s.Timeshift != nil && base != "" {
 		s.URLs["rewind_hls"], s.URLs["rewind_dash"] = base+"rewind.m3u8", base+"rewind.mpd"
 		s.URLs["timeshift"] = base + "timeshift.json"
@@ -37,7 +37,7 @@ func (c streamCatalog) addExportURL(r *http.Request, s *Stream, file string) {
 }
 
 func (s *Server) timeshiftAlerts() (all []Alert) {
-	for _, t := range s.splitter.TimeshiftDisk().Streams {
+	for _, t := range s.cfg.Splitter.TimeshiftDisk().Streams {
 		if t.Error != "" {
 			all = append(all, Alert{
 				Kind: alert.RecordingFailed, Path: t.Path, Message: "the time-shift recording fails", Error: t.Error,

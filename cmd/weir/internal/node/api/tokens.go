@@ -70,11 +70,12 @@ func (s *Server) createToken(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	t.URLs = s.playbackURLs(r, stream.Key{Path: t.Path, Query: query}, nil)
+	k := stream.Key{Path: t.Path, Query: query}
 	if t.Publish {
-		t.URLs = publishURLs(t)
-	} else if s.cfg.Gate.TakesPathTokens() {
-		s.moveTokenToPaths(t)
+		t.URLs = publishURLs(s.playbackURLs(r, k, nil))
+	} else {
+		t.URLs = s.linkURLs(r, k)
+		s.finishHTTPLinks(t)
 	}
 	return writeJSON(w, r, http.StatusCreated, t)
 }
@@ -99,21 +100,32 @@ func (s *Server) sign(c admission.Claim) (t IssuedToken, query string, err error
 	}
 }
 
-// moveTokenToPaths changes the HTTP URLs of t, whose query has only the token.
-func (s *Server) moveTokenToPaths(t IssuedToken) {
+// delimiterEscaper escapes what package url leaves in a path, although it breaks links: a cookie's path cannot hold a
+// semicolon, and ffmpeg cannot play DASH from a path with "&;".
+var delimiterEscaper = strings.NewReplacer(";", "%3B", "&", "%26")
+
+// finishHTTPLinks escapes the paths of the HTTP URLs of t, and moves the token there if the transport is path. Their
+// query has only the token.
+func (s *Server) finishHTTPLinks(t IssuedToken) {
+	base := s.cfg.Public.base.EscapedPath()
 	for key, text := range t.URLs {
-		if u, err := url.Parse(text); err == nil && proxy.Schemes[u.Scheme].HTTP {
-			u.RawQuery = ""
-			pathtoken.Insert(u, s.cfg.Public.base.EscapedPath(), t.Token)
-			t.URLs[key] = u.String()
+		u, err := url.Parse(text)
+		if err != nil || !proxy.Schemes[u.Scheme].HTTP {
+			continue
 		}
+		u.RawPath = base + delimiterEscaper.Replace(strings.TrimPrefix(u.EscapedPath(), base))
+		if s.cfg.Gate.TakesPathTokens() {
+			u.RawQuery = ""
+			pathtoken.Insert(u, base, t.Token)
+		}
+		t.URLs[key] = u.String()
 	}
 }
 
-// publishURLs derives the URLs for an encoder from the playback URLs of t.
-func publishURLs(t IssuedToken) map[string]string {
+// publishURLs derives the URLs for an encoder from those for playback.
+func publishURLs(playback map[string]string) map[string]string {
 	urls := map[string]string{}
-	for key, text := range t.URLs {
+	for key, text := range playback {
 		u, err := url.Parse(text)
 		if err != nil {
 			continue
@@ -125,7 +137,7 @@ func publishURLs(t IssuedToken) map[string]string {
 			urls["whip"] = u.JoinPath("../whip").String()
 			urls["browser"] = u.JoinPath("../publish").String()
 		case "srt":
-			urls[key] = strings.Replace(text, "streamid=read:", "streamid=publish:", 1)
+			urls[key] = strings.Replace(text, "streamid=read", "streamid=publish", 1)
 		}
 	}
 	return urls
@@ -152,14 +164,13 @@ func (s *Server) findToken(r *http.Request, id string) (t admission.TokenRecord,
 		return t, true
 	}
 	query := url.Values{"token_id": {id}, "limit": {"1"}}
-	lists, _, _ := askEdges[edgeViewers](s, r, toAll(http.MethodGet, "/admission/viewers", query))
+	lists, _, _ := s.askViewers(r, func(string) url.Values { return query })
 	for _, list := range lists {
-		for _, v := range list.Viewers {
-			if v.TokenID == id { // older edges ignore the filter
-				path, isPublisher := strings.CutSuffix(v.Path, "/(publisher)")
-				t = admission.TokenRecord{ID: id, Path: path, User: v.User, Publish: isPublisher, Until: v.TokenUntil}
-				return t, true
-			}
+		if len(list.Viewers) > 0 {
+			v := list.Viewers[0]
+			path, isPublisher := strings.CutSuffix(v.Path, "/(publisher)")
+			t = admission.TokenRecord{ID: id, Path: path, User: v.User, Publish: isPublisher, Until: v.TokenUntil}
+			return t, true
 		}
 	}
 	return t, false

@@ -8,29 +8,28 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"weir/admission"
+	"weir/proxy/server/cluster"
 )
 
-// A Viewer is a client that holds a viewer slot.
+// A Viewer is a client that holds a viewer slot. In a cluster, its ID is ID@EDGE.
 type Viewer struct {
-	ID        string    `json:"id"`             // in a cluster, ID@EDGE
-	Edge      string    `json:"edge,omitempty"` // empty without a cluster
-	Address   string    `json:"address"`
-	User      string    `json:"user,omitempty"`
-	Path      string    `json:"path"`
-	Protocol  string    `json:"protocol"`
-	UserAgent string    `json:"user_agent,omitempty"`
-	Since     time.Time `json:"since"`
-	SentBytes int64     `json:"sent_bytes"`
-
-	TokenID    string    `json:"token_id,omitempty"`
-	TokenUntil time.Time `json:"token_until,omitzero"`
+	admission.ViewerStatus
+	Edge string `json:"edge,omitempty"` // empty without a cluster
 }
 
-// An edgeViewers is a page of one edge's viewers, newest first.
-type edgeViewers struct {
-	Viewers []Viewer
-	Total   int
-	More    bool
+// askViewers returns the viewers of each edge that match the query for it.
+func (s *Server) askViewers(
+	r *http.Request, queryFor func(edge string) url.Values,
+) (lists map[string]admission.ViewerList, unreachable []string, err error) {
+	own, err := s.cfg.Operator.ListViewers(r.Context(), queryFor(s.nodeName()))
+	if err != nil {
+		return nil, nil, err
+	}
+	return askEdges(s, r, own, func(edge string) cluster.ControlRequest {
+		return controlRequest(http.MethodGet, "/admission/viewers", queryFor(edge))
+	})
 }
 
 // listViewers merges the edges' lists. Its cursor holds the last listed ID of each edge.
@@ -43,11 +42,11 @@ func (s *Server) listViewers(r *http.Request) (page ListPage[Viewer], err error)
 	if err != nil || slices.ContainsFunc(slices.Collect(maps.Values(last)), func(v []string) bool { return v[0] == "" }) {
 		return page, errBadCursor
 	}
-	lists, unreachable, err := askEdges[edgeViewers](s, r, func(edge string) legacyRouteRequest {
+	lists, unreachable, err := s.askViewers(r, func(edge string) url.Values {
 		query := r.URL.Query()
 		query.Set("limit", strconv.Itoa(want.limit))
 		query.Set("before", last.Get(edge))
-		return legacyRouteRequest{method: http.MethodGet, path: "/admission/viewers", query: query}
+		return query
 	})
 	if err != nil {
 		return page, err
@@ -64,7 +63,8 @@ func (s *Server) listViewers(r *http.Request) (page ListPage[Viewer], err error)
 		page.Items = append(page.Items, v)
 	}
 	for _, l := range lists {
-		if page.Total += l.Total; l.More || len(l.Viewers) > 0 {
+		page.Total += l.Total
+		if l.More || len(l.Viewers) > 0 {
 			page.NextCursor = cursorAfter(last.Encode())
 		}
 	}
@@ -72,10 +72,11 @@ func (s *Server) listViewers(r *http.Request) (page ListPage[Viewer], err error)
 }
 
 // takeNewest removes the newest viewer from the lists of the edges.
-func takeNewest(lists map[string]edgeViewers) (edge string, newest Viewer, ok bool) {
+func takeNewest(lists map[string]admission.ViewerList) (edge string, newest Viewer, ok bool) {
 	for name, l := range lists {
 		if len(l.Viewers) > 0 && (!ok || l.Viewers[0].Since.After(newest.Since)) {
-			edge, newest, ok = name, l.Viewers[0], true
+			edge, newest = name, Viewer{ViewerStatus: l.Viewers[0]}
+			ok = true
 		}
 	}
 	if l := lists[edge]; ok {
@@ -85,25 +86,32 @@ func takeNewest(lists map[string]edgeViewers) (edge string, newest Viewer, ok bo
 	return edge, newest, ok
 }
 
-// A kickResult is the response of the released route that disconnects a viewer.
-type kickResult struct{ Expelled Viewer }
-
 // disconnectViewer kicks a viewer at its edge, and blocks it at all others, where its player would reconnect.
-func (s *Server) disconnectViewer(r *http.Request) (err error) {
-	id, edge, _ := strings.Cut(r.PathValue("id"), "@")
-	kick := legacyRouteRequest{method: r.Method, path: "/admission/viewers/" + id, query: r.URL.Query()}
-	var result kickResult
-	if edge == "" || edge == s.nodeName() {
-		err = s.call(r, kick, &result)
-	} else {
-		err = s.callPeer(r, edge, kick, &result)
-	}
-	if err != nil || s.cfg.Cluster == nil {
+func (s *Server) disconnectViewer(r *http.Request) error {
+	isCluster, err := s.coversCluster(r)
+	if err != nil {
 		return err
 	}
-	v := result.Expelled
-	block := toAll(http.MethodPut, "/admission/blocks",
-		url.Values{"address": {v.Address}, "user": {v.User}, "path": {v.Path}, "for": {kick.query.Get("for")}})
-	s.callPeers(r, block)
-	return s.call(r, block(s.nodeName()), nil)
+	d, err := admission.ParseFor(r.URL.Query(), admission.DefaultKickDuration)
+	if err != nil {
+		return err
+	}
+	v, err := s.kick(r, d)
+	if err != nil || !isCluster {
+		return err
+	}
+	s.callPeers(r, toAll(http.MethodPut, "/admission/blocks", admission.BlockQuery(v, d)))
+	return s.cfg.Operator.Block(r.Context(), v, d)
+}
+
+// kick disconnects the viewer that r names, at its edge.
+func (s *Server) kick(r *http.Request, d time.Duration) (admission.ViewerStatus, error) {
+	id, edge, _ := strings.Cut(r.PathValue("id"), "@")
+	if edge == "" || edge == s.nodeName() {
+		return s.cfg.Operator.Kick(r.Context(), id, d)
+	}
+	var result admission.KickResult
+	req := controlRequest(http.MethodDelete, "/admission/viewers/"+id, url.Values{"for": {d.String()}})
+	err := s.callPeer(r, edge, req, &result)
+	return result.Expelled, err
 }

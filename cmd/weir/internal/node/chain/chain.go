@@ -1,15 +1,13 @@
 // Package chain composes the modes of -mode into one handler.
 //
-// Admission control asks the chain which stream a request reads, so credentials open the same streams in any order of
-// the modes. Each mode gets a link to the rest of the chain as its Env.Next. A link decides which mode is the next to
-// see a request; docs/design/http.md has the rules.
+// The splitter owns the streams: its Resolver names the stream that a request reads, at any place in the chain, so
+// credentials open the same streams in any order of the modes. Each mode gets a link to the rest of the chain as its
+// Env.Next. A link decides which mode is the next to see a request; docs/design/http.md has the rules.
 package chain
 
 import (
-	"cmp"
 	"context"
 	"net/http"
-	"slices"
 
 	"go.uber.org/zap"
 
@@ -28,39 +26,44 @@ const (
 // A member is a mode, with the optional interfaces that it implements. Each of those may be nil.
 type member struct {
 	proxy.Handler
-	name     string
-	kind     Kind
-	next     *member // nil for the handler after the last mode
-	fast     proxy.FastHandler
-	resolver proxy.Resolver
-	ladders  proxy.LadderResolver
-	paths    proxy.PathDeclarer
+	name  string
+	kind  Kind
+	next  *member // nil for the handler after the last mode
+	fast  proxy.FastHandler
+	paths proxy.PathDeclarer
 }
 
 // sees reports whether the mode gets an ordinary request for path.
 func (m *member) sees(path string) bool { return m.paths == nil || m.paths.CanServePath(path) }
+
+// nextToSee returns the first mode, starting at m, that gets an ordinary request for path.
+func (m *member) nextToSee(path string) *member {
+	for !m.sees(path) {
+		m = m.next
+	}
+	return m
+}
 
 // mayFilter reports whether the mode must see the requests that it cannot serve itself.
 func (m *member) mayFilter() bool { return m.kind == Custom && m.paths == nil }
 
 // A Chain is the sequence of an edge's modes. It is built from the end, and is safe for concurrent use after that.
 type Chain struct {
-	first     *member
-	resolvers []*member // in the order of the chain
+	first    *member
+	owner    *member        // the splitter, or nil
+	resolver proxy.Resolver // of owner
 }
 
 var (
-	_ proxy.Handler             = (*Chain)(nil)
-	_ proxy.Resolver            = (*Chain)(nil)
-	_ proxy.LadderResolver      = (*Chain)(nil)
-	_ proxy.ExtendedFastHandler = (*Chain)(nil)
+	_ proxy.Handler     = (*Chain)(nil)
+	_ proxy.FastHandler = (*Chain)(nil)
 )
 
 // New returns a chain without modes. last gets the requests that every mode passes on.
 func New(last proxy.Handler) *Chain { return &Chain{first: &member{Handler: last, kind: Builtin}} }
 
-// A BuildFunc creates a mode with the given Env.Next.
-type BuildFunc func(next proxy.Handler) (proxy.Mode, error)
+// A BuildFunc creates a mode with the given Env.Next. fast is the fast path of next, or nil.
+type BuildFunc func(next proxy.Handler, fast proxy.FastHandler) (proxy.Mode, error)
 
 // Prepend builds a mode, and makes it the first one.
 func (c *Chain) Prepend(name string, kind Kind, build BuildFunc) (proxy.Mode, error) {
@@ -70,23 +73,22 @@ func (c *Chain) Prepend(name string, kind Kind, build BuildFunc) (proxy.Mode, er
 	}
 	m := &member{Handler: mode, name: name, kind: kind, next: c.first}
 	m.fast, _ = mode.(proxy.FastHandler)
-	m.resolver, _ = mode.(proxy.Resolver)
-	m.ladders, _ = mode.(proxy.LadderResolver)
 	m.paths, _ = mode.(proxy.PathDeclarer)
 	c.first = m
-	if m.resolver != nil {
-		c.resolvers = slices.Concat([]*member{m}, c.resolvers)
-	}
 	return mode, nil
 }
 
+// SetResolver makes the mode that Prepend has just built the owner of the streams, which r names.
+func (c *Chain) SetResolver(r proxy.Resolver) { c.owner, c.resolver = c.first, r }
+
 // nextFor returns the Env.Next of a new first mode. It spares a link where that would decide nothing: the frames of a
 // hit must fit into the 8 KiB of stack that an idle connection keeps.
-func (c *Chain) nextFor(kind Kind) proxy.Handler {
-	if kind == Builtin && c.first.paths == nil && c.first.resolver == nil {
-		return c.first.Handler
+func (c *Chain) nextFor(kind Kind) (proxy.Handler, proxy.FastHandler) {
+	if kind == Builtin && c.first.paths == nil {
+		return c.first.Handler, c.first.fast
 	}
-	return &link{chain: c, to: c.first, resolvers: c.resolvers, mayReroute: kind == Custom}
+	l := &link{chain: c, to: c.first, owner: c.owner, mayReroute: kind == Custom}
+	return l, l
 }
 
 // Handler returns what admission control is to wrap. That is no FastHandler if the first mode sees every request, and
@@ -95,20 +97,11 @@ func (c *Chain) Handler() proxy.Handler {
 	if c.first.fast != nil || c.first.paths != nil {
 		return c
 	}
-	return struct {
-		proxy.Handler
-		proxy.Resolver
-		proxy.LadderResolver
-	}{c, c, c}
+	return struct{ proxy.Handler }{c}
 }
 
-// Resolver returns c, or nil if no mode resolves streams.
-func (c *Chain) Resolver() proxy.Resolver {
-	if len(c.resolvers) == 0 {
-		return nil
-	}
-	return c
-}
+// Resolver returns the argument of SetResolver, or nil if no mode resolves streams.
+func (c *Chain) Resolver() proxy.Resolver { return c.resolver }
 
 // LogSlowModes names each mode that keeps later ones from the fast path.
 func (c *Chain) LogSlowModes(log *zap.Logger) {
@@ -124,7 +117,7 @@ func hasFastPath(m *member) bool { return m != nil && (m.fast != nil || hasFastP
 
 // Sees reports whether the named mode gets the HTTP request of v for path, unless an earlier mode serves it.
 func (c *Chain) Sees(name string, v *proxy.Viewer, path string) bool {
-	owner := c.exclusiveOwner(v, path)
+	owner := c.exclusiveOwner(v)
 	for m := c.first; m != nil; m = m.next {
 		if m.name == name && owner != nil {
 			return m == owner || (m.mayFilter() && v.Route.Kind != proxy.RouteSession)
@@ -136,73 +129,20 @@ func (c *Chain) Sees(name string, v *proxy.Viewer, path string) bool {
 	return false
 }
 
-// Resolve implements proxy.Resolver.
-func (c *Chain) Resolve(method, path string) proxy.Route {
-	route, _ := resolve(c.resolvers, method, path)
-	return route
-}
-
-// resolve returns the route of a request, and its owner: the mode that serves it. The first mode that names a stream
-// decides, but the splitter's guess yields to a later mode.
-func resolve(resolvers []*member, method, path string) (route proxy.Route, owner *member) {
-	for _, m := range resolvers {
-		if !m.sees(path) {
-			continue
-		}
-		own := m.resolver.Resolve(method, path)
-		isGuess := owner != nil && owner.kind == Builtin && !route.Exists
-		switch {
-		case own.Kind <= proxy.RouteFile && owner == nil:
-			route.Kind = max(route.Kind, own.Kind)
-		case own.Kind > proxy.RouteFile && (owner == nil || isGuess):
-			route, owner = own, m
-		}
-	}
-	return route, owner
-}
-
-// ownerOf returns the mode that has resolved the request of v, or nil.
-func (c *Chain) ownerOf(v *proxy.Viewer, path string) *member {
-	switch {
-	case v.Route.Kind <= proxy.RouteFile:
-		return nil
-	case len(c.resolvers) == 1:
-		return c.resolvers[0]
-	}
-	_, owner := resolve(c.resolvers, v.Method, path)
-	return owner
-}
-
 // isExclusive reports whether a request has been admitted only because of its route.
 func isExclusive(v *proxy.Viewer) bool { return v.StreamOnly || v.Route.Kind == proxy.RouteSession }
 
-// exclusiveOwner returns the owner of an exclusive request, and otherwise nil. If the owner has disowned the route
-// since, the result is a mode that honors Viewer.StreamOnly all the same.
-func (c *Chain) exclusiveOwner(v *proxy.Viewer, path string) *member {
-	if !isExclusive(v) || len(c.resolvers) == 0 {
+// exclusiveOwner returns the owner of the streams for an exclusive request, and otherwise nil.
+func (c *Chain) exclusiveOwner(v *proxy.Viewer) *member {
+	if !isExclusive(v) {
 		return nil
 	}
-	return cmp.Or(c.ownerOf(v, path), c.resolvers[0])
-}
-
-// ResolveLadder implements proxy.LadderResolver.
-func (c *Chain) ResolveLadder(path string) *proxy.LadderGroup { return resolveLadder(c.first, path) }
-
-func resolveLadder(from *member, path string) *proxy.LadderGroup {
-	for m := from; m != nil; m = m.next {
-		if m.ladders == nil {
-			continue
-		}
-		if group := m.ladders.ResolveLadder(path); group != nil {
-			return group
-		}
-	}
-	return nil
+	return c.owner
 }
 
 // ServeHTTP implements proxy.Handler.
 func (c *Chain) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	if owner := c.exclusiveOwner(proxy.ViewerFrom(r.Context()), r.URL.Path); owner != nil {
+	if owner := c.exclusiveOwner(proxy.ViewerFrom(r.Context())); owner != nil {
 		passExclusive(c.first, owner, w, r)
 		return
 	}
@@ -221,8 +161,8 @@ func passExclusive(from, owner *member, w http.ResponseWriter, r *http.Request) 
 // pass gives an ordinary request to the first mode, starting at from, that sees it.
 func (c *Chain) pass(from *member, w http.ResponseWriter, r *http.Request) {
 	v := proxy.ViewerFrom(r.Context())
-	m := c.nextToSee(from, v, r.URL.Path)
-	if v.Publish && m.kind == Builtin && m.resolver == nil { // it would take the request for a publisher's session
+	m := from.nextToSee(r.URL.Path)
+	if v.Publish && m.kind == Builtin && m != c.owner { // it would take the request for a publisher's session
 		file := *v
 		file.Publish, file.Path = false, r.URL.Path
 		r = r.WithContext(proxy.WithViewer(r.Context(), &file))
@@ -230,37 +170,15 @@ func (c *Chain) pass(from *member, w http.ResponseWriter, r *http.Request) {
 	m.ServeHTTP(w, r)
 }
 
-// nextToSee returns the first mode, starting at m, that gets an ordinary request. The splitter does not get one whose
-// route is that of a later mode.
-func (c *Chain) nextToSee(m *member, v *proxy.Viewer, path string) *member {
-	for ; ; m = m.next {
-		isSplitter := m.kind == Builtin && m.resolver != nil
-		if isSplitter && isBefore(m, c.ownerOf(v, path)) {
-			continue
-		}
-		if m.sees(path) {
-			return m
-		}
-	}
-}
-
-// isBefore reports whether b is a later mode than a. b may be nil.
-func isBefore(a, b *member) bool {
-	return b != nil && a != b && a.next != nil && (a.next == b || isBefore(a.next, b))
-}
-
 // ServeRTSP implements proxy.Handler. RTSP connections skip no mode.
 func (c *Chain) ServeRTSP(ctx context.Context, conn *proxy.RTSPConn) { c.first.ServeRTSP(ctx, conn) }
 
-// ExtendedHandler implements proxy.ExtendedFastHandler.
-func (c *Chain) ExtendedHandler() proxy.FastHandler { return c }
-
 // Hit implements proxy.FastHandler.
 func (c *Chain) Hit(p *proxy.FastRequest) *proxy.FastResponse {
-	if owner := c.exclusiveOwner(p.Viewer, p.Path); owner != nil {
+	if owner := c.exclusiveOwner(p.Viewer); owner != nil {
 		return offerExclusive(c.first, owner, p)
 	}
-	return c.offer(c.first, p)
+	return offer(c.first, p)
 }
 
 // offerExclusive is passExclusive for the fast path. It declines a request that needs a guard.
@@ -268,14 +186,14 @@ func offerExclusive(from, owner *member, p *proxy.FastRequest) *proxy.FastRespon
 	if owner.fast == nil || nextFilter(from, owner) != owner {
 		return nil
 	}
-	return p.OfferTo(owner.fast)
+	return owner.fast.Hit(p)
 }
 
 // offer is pass for the fast path.
-func (c *Chain) offer(from *member, p *proxy.FastRequest) *proxy.FastResponse {
-	m := c.nextToSee(from, p.Viewer, p.Path)
+func offer(from *member, p *proxy.FastRequest) *proxy.FastResponse {
+	m := from.nextToSee(p.Path)
 	if m.fast == nil || p.Viewer.Publish {
 		return nil
 	}
-	return p.OfferTo(m.fast)
+	return m.fast.Hit(p)
 }

@@ -33,6 +33,7 @@ func (*plain) Status() any                                        { return nil }
 // A resolving mode serves the stream NAME at NAME.EXT, and passes all else on.
 type resolving struct {
 	plain
+	proxy.LadderResolver
 	ext string
 }
 
@@ -85,29 +86,12 @@ func (*declaring) CanServePath(p string) bool { return strings.HasPrefix(p, "/ow
 
 func (*declaring) ServeHTTP(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "own") }
 
-// A forwarding mode is a filter that gives the later modes' answers to the gate and the front as its own. It renames
-// /alias to /cam on the fast path.
+// A forwarding mode is a filter that keeps the fast path, on which it renames /alias to /cam.
 type forwarding struct{ plain }
-
-func (m *forwarding) Resolve(method, p string) proxy.Route {
-	return m.Handler.(proxy.Resolver).Resolve(method, p)
-}
 
 func (m *forwarding) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	p.Path = strings.Replace(p.Path, "/alias", "/cam", 1)
 	return p.OfferTo(m.Handler.(proxy.FastHandler))
-}
-
-// A prefixing mode serves /live/PATH at /PATH, and resolves accordingly.
-type prefixing struct{ plain }
-
-func (m *prefixing) Resolve(method, p string) proxy.Route {
-	return m.Handler.(proxy.Resolver).Resolve(method, "/live"+p)
-}
-
-func (m *prefixing) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	r.URL.Path = "/live" + r.URL.Path
-	m.Handler.ServeHTTP(w, r)
 }
 
 type serveFunc = func(next http.Handler, w http.ResponseWriter, r *http.Request)
@@ -120,22 +104,24 @@ func newChain(t *testing.T, names string, filter serveFunc) *chain.Chain {
 		if name == "splitter" || name == "cache" {
 			kind = chain.Builtin
 		}
-		_, err := c.Prepend(name, kind, func(next proxy.Handler) (proxy.Mode, error) {
+		mode, err := c.Prepend(name, kind, func(next proxy.Handler, _ proxy.FastHandler) (proxy.Mode, error) {
 			base := plain{next, http.Handler.ServeHTTP}
 			return map[string]proxy.Mode{
-				"splitter": &resolving{base, ".ts"}, "resolving": &resolving{base, ".own.ts"}, "cache": &files{base},
+				"splitter": &resolving{plain: base, ext: ".ts"}, "cache": &files{base},
 				"declaring": &declaring{base}, "forwarding": &forwarding{base}, "filter": &plain{next, filter},
-				"prefixing": &prefixing{base},
 			}[name], nil
 		})
 		proxytest.Must(t, err)
+		if splitter, ok := mode.(*resolving); ok {
+			c.SetResolver(splitter)
+		}
 	}
 	return c
 }
 
 // admit returns the viewer that admission control would.
 func admit(c *chain.Chain, p string, isStreamOnly bool) *proxy.Viewer {
-	route := c.Handler().(proxy.Resolver).Resolve(http.MethodGet, p)
+	route := c.Resolver().Resolve(http.MethodGet, p)
 	return &proxy.Viewer{Method: http.MethodGet, Path: p, Route: route, StreamOnly: isStreamOnly}
 }
 
@@ -172,14 +158,7 @@ func TestWhichModeAnswers(t *testing.T) {
 	f("declaring splitter", "/own.ts", file, "own", false)
 	f("declaring splitter", "/own.ts", streamOnly, ".ts of /own", true)
 	f("filter cache declaring splitter", "/own.ts", streamOnly, ".ts of /own", false)
-	f("forwarding cache splitter", "/cam.ts", streamOnly, ".ts of /cam", true)
-	f("prefixing cache splitter", "/cam.ts", streamOnly, ".ts of /live/cam", false)
-	f("prefixing filter cache splitter", "/cam/session", file, ".ts of /live/cam", false)
-	f("prefixing splitter cache", "/cam.ts", file, ".ts of /live/cam", false)
-	for _, names := range []string{"resolving splitter cache", "splitter resolving cache", "cache splitter resolving"} {
-		f(names, "/cam.own.ts", streamOnly, ".own.ts of /cam", true)
-	}
-	f("splitter resolving cache", "/cam.own.ts", file, ".own.ts of /cam", true)
+	f("forwarding cache splitter", "/cam.ts", streamOnly, ".ts of /cam", false)
 }
 
 func TestSessionGoesStraightToItsMode(t *testing.T) {

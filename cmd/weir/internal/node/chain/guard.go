@@ -26,9 +26,6 @@ func guardOf(r *http.Request) *guard {
 	return g
 }
 
-// isAhead reports whether the guard's owner is m or a later mode. g may be nil.
-func (g *guard) isAhead(m *member) bool { return g != nil && (g.owner == m || isBefore(m, g.owner)) }
-
 // nextFilter returns the first mode, starting at m, that may be a filter, or else the owner.
 func nextFilter(m, owner *member) *member {
 	for m != owner && !m.mayFilter() {

@@ -5,32 +5,18 @@ import (
 	"errors"
 	"net/http"
 
-	"weir/admission/credentials"
 	"weir/proxy"
 )
 
-// A link is the Env.Next of a mode. It has the optional interfaces of a Chain, for modes that forward them.
+// A link is the Env.Next of a mode.
 type link struct {
 	chain      *Chain
 	to         *member
-	resolvers  []*member // those from to on
-	mayReroute bool      // the mode may have changed the request
+	owner      *member // that of the chain, unless it comes before to
+	mayReroute bool    // the mode may have changed the request
 }
 
-var (
-	_ proxy.Resolver            = (*link)(nil)
-	_ proxy.LadderResolver      = (*link)(nil)
-	_ proxy.ExtendedFastHandler = (*link)(nil)
-)
-
-// Resolve implements proxy.Resolver.
-func (l *link) Resolve(method, path string) proxy.Route {
-	route, _ := resolve(l.resolvers, method, path)
-	return route
-}
-
-// ResolveLadder implements proxy.LadderResolver.
-func (l *link) ResolveLadder(path string) *proxy.LadderGroup { return resolveLadder(l.to, path) }
+var _ proxy.FastHandler = (*link)(nil)
 
 // ServeRTSP implements proxy.Handler.
 func (l *link) ServeRTSP(ctx context.Context, c *proxy.RTSPConn) { l.to.ServeRTSP(ctx, c) }
@@ -42,8 +28,7 @@ var errRerouted = &proxy.Refusal{
 // A passage is what a request has become when a mode passes it on.
 type passage struct {
 	route      proxy.Route
-	isRerouted bool    // route is not the admitted one
-	owner      *member // the later mode that names the admitted route; may be nil
+	isRerouted bool // route is not the admitted one
 }
 
 // check returns the passage of a request, or a refusal if its credentials do not cover that.
@@ -52,21 +37,20 @@ func (l *link) check(v *proxy.Viewer, method, path string) (passage, error) {
 	if !l.mayReroute || v.Route.Kind == 0 {
 		return p, nil
 	}
-	if len(l.resolvers) > 0 { // other modes ignore the route
-		route, owner := resolve(l.resolvers, method, path)
-		if isSameRoute(route, v.Route) {
-			p.owner = owner
-		} else if !isSameRoute(l.chain.Resolve(method, path), v.Route) { // an earlier mode may have named it
+	if l.owner != nil { // other modes ignore the route
+		route := l.chain.resolver.Resolve(method, path)
+		if !isSameRoute(route, v.Route) {
 			p.route, p.isRerouted = route, true
 		}
 	}
 	isPublishersPage := v.Publish && (method == http.MethodGet || method == http.MethodHead)
-	isStraySession := v.Route.Kind == proxy.RouteSession && p.owner == nil
+	isStraySession := v.Route.Kind == proxy.RouteSession && (l.owner == nil || p.isRerouted)
 	if isStraySession || (p.isRerouted && (v.StreamOnly || isPublishersPage)) {
 		return p, errRerouted
 	}
-	if grant, _ := v.Grant.(*credentials.Grant); grant != nil && grant.IsLiveOnly() {
-		return p, grant.CheckLiveOnly(&proxy.Viewer{Path: p.route.Stream + p.route.Suffix, Query: v.Query, Route: p.route})
+	if v.Grant != nil && v.Grant.IsLiveOnly() {
+		asked := &proxy.Viewer{Path: p.route.Stream + p.route.Suffix, Query: v.Query, Route: p.route}
+		return p, v.Grant.CheckLiveOnly(asked)
 	}
 	return p, nil
 }
@@ -84,10 +68,10 @@ func (l *link) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		proxy.Refused(err).WriteHTTP(w)
 	case p.isRerouted:
 		l.chain.pass(l.to, w, r.WithContext(proxy.WithViewer(r.Context(), reroutedViewer(v, p.route, r.URL.Path))))
-	case v.StreamOnly && guardOf(r).isAhead(l.to):
+	case v.StreamOnly && l.owner != nil && guardOf(r) != nil:
 		guardOf(r).pass(l.to, w, r)
-	case isExclusive(v) && p.owner != nil:
-		passExclusive(l.to, p.owner, w, r)
+	case isExclusive(v) && l.owner != nil:
+		passExclusive(l.to, l.owner, w, r)
 	default:
 		l.chain.pass(l.to, w, r)
 	}
@@ -106,17 +90,14 @@ func reroutedViewer(v *proxy.Viewer, route proxy.Route, path string) *proxy.View
 	return &c
 }
 
-// ExtendedHandler implements proxy.ExtendedFastHandler.
-func (l *link) ExtendedHandler() proxy.FastHandler { return l }
-
 // Hit implements proxy.FastHandler. It leaves a request that the mode has rerouted to ServeHTTP.
 func (l *link) Hit(p *proxy.FastRequest) *proxy.FastResponse {
 	passed, err := l.check(p.Viewer, http.MethodGet, p.Path)
 	switch {
 	case err != nil || passed.isRerouted:
 		return nil
-	case isExclusive(p.Viewer) && passed.owner != nil:
-		return offerExclusive(l.to, passed.owner, p)
+	case isExclusive(p.Viewer) && l.owner != nil:
+		return offerExclusive(l.to, l.owner, p)
 	}
-	return l.chain.offer(l.to, p)
+	return offer(l.to, p)
 }

@@ -145,6 +145,7 @@ func (m *Map) write(e *Entry) error {
 		return ErrFull
 	}
 	if err := m.save(next); err != nil {
+		m.save(old) // withdraws the write, in case Save repeats it
 		return err
 	}
 	m.install(next, changed)
@@ -321,7 +322,7 @@ func (m *Map) differingEdges() map[string]string {
 	return differing
 }
 
-// fetch merges the copy of an edge, which has announced the given digest. Edges of older releases have none.
+// fetch merges the copy of an edge, which has announced the given digest.
 func (m *Map) fetch(ctx context.Context, edge, digest string) (err error) {
 	defer proxy.Recover(m.cfg.Log, proxy.ScopeCluster, func(cause error) { err = cause })
 	req := cluster.ControlRequest{Method: http.MethodGet, Target: controlPath + "?digest=" + m.table.Load().digest()}
@@ -329,7 +330,7 @@ func (m *Map) fetch(ctx context.Context, edge, digest string) (err error) {
 		if err = res.Err; err == nil {
 			err = m.mergeEncoded(res.Body)
 		}
-		if err != nil && !errors.Is(err, errors.ErrUnsupported) {
+		if err != nil && !errors.Is(err, errors.ErrUnsupported) { // a cluster without keys shares nothing
 			return fmt.Errorf("edge %s: %w", edge, err)
 		}
 		m.merged[edge] = digest

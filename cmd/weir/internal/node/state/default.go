@@ -18,18 +18,26 @@ import (
 // sourcesName is the name of the file Sources in a default directory.
 const sourcesName = "sources"
 
-// OpenDefault locks and returns the store in the default directory of the edge that listens at addrs. An edge without
-// a fixed port cannot be recognized after a restart, and gets a directory only from systemd.
-func OpenDefault(addrs []string, inherited *inherit.State, log *zap.Logger) *Store {
-	id := edgeID(addrs)
+// OpenDefault locks and returns the store in the default directory of the edge with the given listen addresses. It
+// fails if a directory may or may not be that edge's. An edge without a fixed port cannot be recognized after a
+// restart, and gets a directory only from systemd.
+func OpenDefault(admin string, viewers []string, inherited *inherit.State, log *zap.Logger) (*Store, error) {
+	id := edgeID(append([]string{admin}, viewers...))
+	listeners := listenerIDs(viewers)
 	dirs, err := directories(id)
+	if len(dirs) > 0 && id != "" && !inherited.IsSuccessor() { // a successor gets the state from the old process
+		if dirs, err = claim(dirs, listeners); err != nil {
+			return nil, err
+		}
+	}
 	for _, dir := range dirs {
 		s := &Store{
 			path: filepath.Join(dir, sourcesName), isDefault: true, inherited: inherited, log: log,
-			pending: map[File][]byte{ownerFile: []byte(id)},
+			spare:   map[File]int{},
+			pending: map[File][]byte{ownerFile: []byte(id), listenersFile: []byte(strings.Join(listeners, " ") + "\n")},
 		}
 		if err = s.open(); err == nil {
-			return s
+			return s, nil
 		}
 		if !errors.Is(err, osfile.ErrInUse) {
 			break
@@ -37,7 +45,7 @@ func OpenDefault(addrs []string, inherited *inherit.State, log *zap.Logger) *Sto
 	}
 	off := &Store{log: log}
 	off.report(err)
-	return off
+	return off, nil
 }
 
 // open fails if the store must never write: its files are those of another edge, or cannot be read.
@@ -76,7 +84,7 @@ func edgeID(addrs []string) string {
 // directories returns the candidates for an edge's directory. systemd's belongs to the first edge that uses it, and
 // others of the same unit get subdirectories.
 func directories(id string) ([]string, error) {
-	unit, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
+	unit := unitDirectory()
 	if unit == "" {
 		return userDirectories(id)
 	}
@@ -88,6 +96,12 @@ func directories(id string) ([]string, error) {
 		return []string{own}, nil
 	}
 	return []string{unit, own}, nil
+}
+
+// unitDirectory returns the state directory that systemd has made for the service, or "".
+func unitDirectory() string {
+	unit, _, _ := strings.Cut(os.Getenv("STATE_DIRECTORY"), ":")
+	return unit
 }
 
 func userDirectories(id string) ([]string, error) {

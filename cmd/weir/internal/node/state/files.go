@@ -34,7 +34,28 @@ func (s *Store) replace(f File, content []byte) error {
 	if content == nil {
 		return osfile.Remove(s.name(f))
 	}
-	return osfile.WriteFile(s.name(f), fmt.Sprint(s.path, ".tmp", rand.Uint32()), content)
+	err := osfile.WriteFile(s.name(f), fmt.Sprint(s.path, ".tmp", rand.Uint32()), content)
+	if err == nil {
+		s.spare[f] = len(content)
+	}
+	return err
+}
+
+// Withhold keeps local folders from serving the store's files, and the default directories of the user's other edges.
+func (s *Store) Withhold() {
+	if home, err := stateHome(); err == nil {
+		osfile.Withhold(filepath.Join(home, "weir"))
+	}
+	if s.IsOff() {
+		return
+	}
+	osfile.Withhold(s.path) // an operator may have made it a link
+	for _, f := range []File{
+		Pushes, Ladders, Bans, Tokens, Drains, Playlists, Cluster, Outdated, Thumbnails, lockFile, ownerFile,
+		listenersFile, ".tmp*",
+	} {
+		osfile.WithholdMatching(filepath.Dir(s.path), filepath.Base(s.name(f)))
+	}
 }
 
 // RemoveTempFiles deletes the copies, passwords included, that a crash during a write left behind. No other process

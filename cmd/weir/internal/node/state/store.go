@@ -1,8 +1,8 @@
 // Package state stores what the admin API has changed, so that it survives a restart. Each kind of entry has a file in
 // the format of earlier releases, which can therefore take over again.
 //
-// At a location that the operator has chosen, a failed write is an error. At the default location it is an alert: the
-// content stays in memory, and is written once that is possible.
+// A failed write is an error. At the default location it is also an alert, and the content is written once that is
+// possible.
 package state
 
 import (
@@ -43,8 +43,9 @@ const (
 	Outdated   File = ".outdated" // a former Cluster, for the operator to recover
 	Thumbnails File = ".thumbnails"
 
-	lockFile  File = ".lock"
-	ownerFile File = ".owner" // the ID of the edge that last had the lock
+	lockFile      File = ".lock"
+	ownerFile     File = ".owner"     // the ID of the edge that last had the lock
+	listenersFile File = ".listeners" // the IDs of its listeners for viewers, written at each start
 )
 
 const (
@@ -66,10 +67,11 @@ type Store struct {
 	mu      sync.Mutex // serializes file I/O; alerts never wait for it
 	lock    *os.File
 	pending map[File][]byte // not written yet
+	spare   map[File]int    // bytes that Extend may still add
 }
 
 // At returns the store whose sources are in the file at path. With an empty path, it keeps nothing.
-func At(path string) *Store { return &Store{path: path} }
+func At(path string) *Store { return &Store{path: path, spare: map[File]int{}} }
 
 // Path returns the name of the file Sources, or "" if nothing is kept or the files are not the ones that were read.
 func (s *Store) Path() string {
@@ -86,6 +88,9 @@ func (s *Store) IsExplicit() bool { return s.path != "" && !s.isDefault }
 
 // IsOff reports whether the store never writes.
 func (s *Store) IsOff() bool { return s.path == "" }
+
+// IsDisabled reports whether the store is off on purpose, so that writes succeed.
+func (s *Store) IsDisabled() bool { return s.IsOff() && s.failure.Load() == nil }
 
 // IsSaving reports whether changes reach the disk.
 func (s *Store) IsSaving() bool { return !s.IsOff() && s.failure.Load() == nil }
@@ -131,6 +136,9 @@ func (s *Store) read(f File) (content []byte, written time.Time, err error) {
 		return nil, written, err
 	}
 	content, err = textfile.ReadFile(s.name(f), f.limit())
+	if f == Bans {
+		content = dropTornMember(content)
+	}
 	return content, info.ModTime(), err
 }
 
@@ -142,16 +150,24 @@ func (f File) limit() int64 {
 	return maxFileBytes
 }
 
-// Write replaces a file atomically, or removes it if content is nil.
-func (s *Store) Write(f File, content []byte) error {
+// Write replaces a file atomically, or removes it if content is nil. A caller that undoes its change after an error
+// must write the former content, because the write may be repeated.
+func (s *Store) Write(f File, content []byte) (err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.IsExplicit() {
+	delete(s.spare, f)
+	switch {
+	case s.IsExplicit():
 		return s.replace(f, content)
-	}
-	if s.isDefault {
+	case s.isDefault:
 		s.pending[f] = content
-		s.report(s.flush())
+		err = s.flush()
+		s.report(err)
+	case s.failure.Load() != nil:
+		err = errors.New(s.failure.Load().Error)
+	}
+	if err != nil {
+		return fmt.Errorf(`%w; repair the state directory, or set -source-file to a file, or to "" for none`, err)
 	}
 	return nil
 }
@@ -218,7 +234,7 @@ func (s *Store) report(err error) {
 	}
 	a := *cmp.Or(old, &alert.Alert{
 		Kind:    alert.StateUnsaved,
-		Message: "cannot write the state directory, so a restart would undo changes; repair it, or set source-file",
+		Message: "cannot write the state directory, so changes cannot be stored; repair it, or set source-file",
 		Since:   time.Now(),
 	})
 	a.Error = err.Error()

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"weir/proxy/sys/tcp"
 )
 
 // A phase is a step in the life of a connection. It only advances.
@@ -19,6 +21,7 @@ type phase uint8
 
 const (
 	serving         phase = iota
+	awaitingStreams       // a hand-over lets the open streams end first, or the first stream of a new connection
 	awaitingRequest       // a drain lets a new connection send the request for which it was opened
 	announced             // the first GOAWAY has been queued
 	finishing             // the last GOAWAY has been queued; open streams continue
@@ -29,6 +32,10 @@ const (
 
 // phaseTimeout is the longest time in awaitingRequest, announced and failed, and the shortest in lingering.
 const phaseTimeout = time.Second
+
+// lingerTimeout is the shortest time from the end of the last stream to the end of TLS, at which Node drops the part of
+// a response that its program has not read. Most clients close the connection before.
+const lingerTimeout = 5 * time.Second
 
 // drainPing is the payload of the PING that follows the first GOAWAY.
 var drainPing = [8]byte{'d', 'r', 'a', 'i', 'n'}
@@ -89,11 +96,26 @@ func (c *conn) greet() {
 func (c *conn) drain() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.phase != serving {
+	if c.phase > awaitingStreams {
 		return
 	}
 	if c.lastID == 0 {
 		c.enter(awaitingRequest)
+	} else {
+		c.announce()
+	}
+}
+
+// handOver is drain, except that the GOAWAY waits until the open streams have ended or a request joins them. The
+// HttpClient of Java 17 fails all open requests at any GOAWAY.
+func (c *conn) handOver() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.phase != serving {
+		return
+	}
+	if c.lastID == 0 || len(c.streams) > 0 {
+		c.enter(awaitingStreams)
 	} else {
 		c.announce()
 	}
@@ -113,14 +135,17 @@ func (c *conn) finish() {
 	}
 }
 
-// linger sends the close_notify alert. It keeps the caller's turn for good.
-func (c *conn) linger() {
-	c.enter(lingering)
-	c.workers.running.Go(func() {
-		if secure, ok := c.Conn.(interface{ CloseWrite() error }); ok && secure.CloseWrite() == nil {
-			c.Queue.trySend() // the timer closes the connection in any case
-		}
-	})
+// sendCloseNotify ends TLS after lingering, which has kept the turn. It runs without mu.
+func (c *conn) sendCloseNotify() {
+	if tcp.CloseWrite(c.Conn) == nil {
+		c.Queue.trySend() // the connection closes in any case
+	}
+}
+
+// hasLingered reports whether the client has had its time to read the last response.
+func (c *conn) hasLingered() bool {
+	idle := time.Since(c.idleSince)
+	return idle > c.IdleTimeout || (idle >= lingerTimeout && c.Queue.socket.IsDelivered())
 }
 
 // fail ends all streams after a connection error (§5.4.1), and leaves the client a moment to read the reason.
@@ -169,33 +194,42 @@ func (c *conn) setTimer(d time.Duration) {
 
 // onTimer runs without mu.
 func (c *conn) onTimer() {
-	if mustClose := c.expirePhase(); mustClose {
+	switch c.expirePhase() {
+	case lingering:
+		c.sendCloseNotify()
+		c.close()
+	case failed:
 		c.close()
 	}
 }
 
-func (c *conn) expirePhase() (mustClose bool) {
+// expirePhase returns the phase with which the connection has to close, or serving if it stays open.
+func (c *conn) expirePhase() (last phase) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if time.Now().Before(c.timerDue) { // the timer was set again while it fired
-		return false
+		return serving
 	}
 	switch c.phase {
 	case serving:
 		c.expireIdle()
+	case awaitingStreams:
+		if len(c.streams) == 0 {
+			c.announce()
+		}
 	case awaitingRequest:
 		c.announce()
 	case announced:
 		c.finish()
 	case lingering:
-		if c.Queue.socket.IsDelivered() || time.Since(c.idleSince) > c.IdleTimeout {
-			return true
+		if c.hasLingered() {
+			return lingering
 		}
 		c.setTimer(phaseTimeout)
 	case failed:
-		return true
+		return failed
 	}
-	return false
+	return serving
 }
 
 // expireIdle ends a connection that has had no stream for IdleTimeout. Moving the timer when it fires is cheaper than

@@ -123,12 +123,15 @@ func (s *testServer) ServeStream(stream *Stream) {
 func (s *testServer) ReportPanic(any) { s.panics.Add(1) }
 
 // A testSocket is a Socket, and also the connection that TLS writes to.
-type testSocket struct{ net.Conn }
+type testSocket struct {
+	net.Conn
+	isSecure bool // also a pipe must accept the close_notify alert, for which nothing waits
+}
 
 func (testSocket) IsDelivered() bool { return true }
 
 func (s testSocket) TryWrite(b []byte) int {
-	if _, isTCP := s.Conn.(*net.TCPConn); !isTCP {
+	if _, isTCP := s.Conn.(*net.TCPConn); !isTCP && !s.isSecure {
 		return 0
 	}
 	s.SetWriteDeadline(time.Now().Add(time.Millisecond))
@@ -158,7 +161,7 @@ func (s *testServer) serve(socket net.Conn, secure *tls.Config, cfg Config) (res
 	result = make(chan error, 1)
 	s.serving.Go(func() {
 		below := &queuedConn{Conn: socket}
-		cfg.Conn, cfg.Handler, cfg.Queue = below, s, NewSendQueue(testSocket{socket})
+		cfg.Conn, cfg.Handler, cfg.Queue = below, s, NewSendQueue(testSocket{socket, secure != nil})
 		if secure != nil {
 			c := tls.Server(below, secure)
 			_ = c.Handshake() // the first read reports it
@@ -323,6 +326,10 @@ func (c *client) inspect(f func(*transcript) bool) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return f(&c.got)
+}
+
+func (c *client) hasGoAway() bool {
+	return c.inspect(func(t *transcript) bool { return len(t.goAways) > 0 })
 }
 
 // await waits until the transcript meets a condition.

@@ -220,7 +220,7 @@ func (r *reader) open(f *http2.MetaHeadersFrame) error {
 	r.streams[id] = s
 	r.unstarted = append(r.unstarted, s)
 	r.startHandlers()
-	if r.phase == awaitingRequest {
+	if r.phase == awaitingRequest || (r.phase == awaitingStreams && len(r.streams) > 1) {
 		r.announce()
 	}
 	return nil

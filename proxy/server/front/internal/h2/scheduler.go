@@ -37,7 +37,7 @@ func (c *conn) schedule() {
 		s.hasTurn = true
 		s.changed.Broadcast()
 	} else if c.phase == finishing && len(c.streams) == 0 {
-		c.linger()
+		c.enter(lingering) // keeps the turn for good
 	} else {
 		c.isWriting = false
 	}

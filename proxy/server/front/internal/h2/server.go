@@ -53,11 +53,11 @@ type Config struct {
 type Server struct {
 	workers workerPool
 
-	mu         sync.Mutex // acquired before conn.mu
-	conns      map[*conn]struct{}
-	empty      chan struct{} // closed when conns becomes empty; nil without a waiter
-	isDraining bool
-	isClosed   bool
+	mu       sync.Mutex // acquired before conn.mu
+	conns    map[*conn]struct{}
+	empty    chan struct{} // closed when conns becomes empty; nil without a waiter
+	end      func(*conn)   // begins the end of a connection; nil while the server accepts requests
+	isClosed bool
 }
 
 // Serve serves a connection until it has ended, closes it, and returns the cause. Its handlers may still be running.
@@ -83,8 +83,8 @@ func (srv *Server) add(c *conn) bool {
 	}
 	srv.conns[c] = struct{}{}
 	c.greet()
-	if srv.isDraining {
-		c.drain()
+	if srv.end != nil {
+		srv.end(c)
 	}
 	return true
 }
@@ -100,12 +100,18 @@ func (srv *Server) remove(c *conn) {
 }
 
 // Drain sends GOAWAY on all connections, also on future ones. Each closes after its last response.
-func (srv *Server) Drain() {
+func (srv *Server) Drain() { srv.endAll((*conn).drain) }
+
+// HandOver is Drain without a deadline to meet. A connection with open streams gets its GOAWAY with its next request,
+// or when they have ended. It must not follow Drain or Shutdown.
+func (srv *Server) HandOver() { srv.endAll((*conn).handOver) }
+
+func (srv *Server) endAll(end func(*conn)) {
 	srv.mu.Lock()
 	defer srv.mu.Unlock()
-	srv.isDraining = true
+	srv.end = end
 	for c := range srv.conns {
-		c.drain()
+		end(c)
 	}
 }
 

@@ -2,6 +2,7 @@ package h2
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"io"
@@ -280,13 +281,93 @@ func TestDrainAwaitsFirstRequest(t *testing.T) {
 		s.Drain()
 		c, silent := s.pipe(Config{}).greet(10), s.pipe(Config{}).greet(10)
 		<-time.After(phaseTimeout / 2)
-		if c.inspect(func(t *transcript) bool { return len(t.goAways) > 0 }) {
+		if c.hasGoAway() {
 			t.Error("GOAWAY before the first request")
 		}
 		c.wantBody(c.get("/10"), 10)
 		c.awaitResult()
 		silent.awaitResult()
 	})
+}
+
+// Java's HttpClient fails its downloads at any GOAWAY.
+func TestHandOverPostponesGoAway(t *testing.T) {
+	f := func(name string, isNew bool, cause func(s *testServer, c *client, download uint32)) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := startServer(t, nil)
+				c := s.pipe(Config{}).greet(10)
+				if isNew {
+					s.HandOver()
+				}
+				download := c.get("/20")
+				c.awaitHeader(download)
+				s.HandOver()
+				<-time.After(time.Minute)
+				if c.hasGoAway() {
+					t.Fatal("GOAWAY during the download")
+				}
+				cause(s, c, download)
+				synctest.Wait()
+				if !c.hasGoAway() {
+					t.Fatal("no GOAWAY")
+				}
+				c.WriteWindowUpdate(download, 10)
+				c.wantBody(download, 20)
+				c.awaitResult()
+			})
+		})
+	}
+	finish := func(_ *testServer, c *client, download uint32) { c.WriteWindowUpdate(download, 10) }
+	f("until the end of the download", false, finish)
+	f("until the end of the first request", true, finish)
+	f("until the next request", false, func(_ *testServer, c *client, _ uint32) { c.wantBody(c.get("/10"), 10) })
+	f("until a drain", false, func(s *testServer, _ *client, _ uint32) { s.Drain() })
+}
+
+func TestHandOverEndsIdleConnections(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := startServer(t, nil)
+		idle, silent := s.pipe(Config{}).greet(10), s.pipe(Config{}).greet(10)
+		idle.wantBody(idle.get("/10"), 10)
+		s.HandOver()
+		synctest.Wait()
+		if !idle.hasGoAway() || silent.hasGoAway() {
+			t.Errorf("GOAWAY after a request: %v; before the first: %v", idle.hasGoAway(), silent.hasGoAway())
+		}
+		idle.awaitResult()
+		silent.awaitResult()
+	})
+}
+
+// At the end of TLS, Node drops what its program has not read.
+func TestEndOfTLSWaitsForTheClient(t *testing.T) {
+	serverTLS := &tls.Config{Certificates: []tls.Certificate{proxytest.Certificate(t)}}
+	f := func(name string, idle, closeAfter, want time.Duration) {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := startServer(t, nil)
+				near, far := net.Pipe()
+				secure := tls.Client(near, &tls.Config{InsecureSkipVerify: true})
+				c := newClient(t, secure, s.serve(far, serverTLS, Config{})).read().greet(10)
+				c.wantBody(c.get("/10"), 10)
+				<-time.After(idle)
+				start := time.Now()
+				s.Drain()
+				c.await("PING", func(t *transcript) bool { return len(t.pings) == 1 })
+				c.WritePing(true, drainPing)
+				defer time.AfterFunc(closeAfter, func() { near.Close() }).Stop()
+				c.await("the end", func(t *transcript) bool { return t.isClosed })
+				c.awaitResult()
+				if took := time.Since(start); took != want {
+					t.Errorf("the connection has ended after %v, want %v", took, want)
+				}
+			})
+		})
+	}
+	f("a client that closes", 0, 2*time.Second, 2*time.Second)
+	f("one that does not", 0, time.Hour, lingerTimeout)
+	f("an idle one", time.Minute, time.Hour, phaseTimeout)
 }
 
 func TestConnectionCloseDrains(t *testing.T) {

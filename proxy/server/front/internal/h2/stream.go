@@ -115,6 +115,9 @@ func (s *Stream) close(cause error) {
 	c.waiting = remove(c.waiting, s)
 	if len(c.streams) == 0 {
 		c.idleSince = time.Now()
+		if c.phase == awaitingStreams {
+			c.announce()
+		}
 	}
 	if s.body != nil {
 		s.body.discard()

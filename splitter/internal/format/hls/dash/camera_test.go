@@ -10,6 +10,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/format/muxtest"
 )
 
 const (
@@ -21,7 +22,7 @@ const (
 		"sizelength=13;indexlength=3;indexdeltalength=3;config=1190\r\n"
 )
 
-// A camera is an mp4.PacketReader with audio, and 25 fps video that has a keyframe every second.
+// A camera is an framestest.PacketReader with audio, and 25 fps video that has a keyframe every second.
 type camera struct {
 	skew        float64 // relative error of its clock
 	videoFrames int
@@ -65,7 +66,7 @@ func (c *camera) send(track int, marker byte, ts uint32, payload []byte) {
 	c.packets = append(c.packets, packet{track, append(raw, payload...)})
 }
 
-// Packet implements mp4.PacketReader.
+// Packet implements framestest.PacketReader.
 func (c *camera) Packet() ([]byte, int) {
 	if len(c.packets) == 0 {
 		return nil, 0
@@ -75,19 +76,19 @@ func (c *camera) Packet() ([]byte, int) {
 	return p.raw, p.track
 }
 
-// Align implements mp4.PacketReader.
+// Align implements framestest.PacketReader.
 func (c *camera) Align(ts uint32, from, to int) uint32 {
 	rates := []uint64{90000, 48000}
 	return uint32(uint64(ts) * rates[to] / rates[from])
 }
 
-// Date implements mp4.PacketReader. It is constant, because DASH must not depend on the camera's date.
+// Date implements framestest.PacketReader. It is constant, because DASH must not depend on the camera's date.
 func (c *camera) Date(uint32, int) time.Time { return time.Unix(0, 0) }
 
 // A pipeline feeds a camera through an MP4 packager into an HLS muxer.
 type pipeline struct {
 	*camera
-	packager *mp4.Packager
+	packager *muxtest.MP4
 	last     *mp4.Fragment
 	muxer    *hls.Muxer
 }
@@ -96,7 +97,7 @@ func newPipeline(t testing.TB, c *camera) *pipeline {
 	t.Helper()
 	s, err := sdp.Parse([]byte(description))
 	proxytest.Must(t, err)
-	made, err := mp4.New(c, slices.Clone(s.Media))
+	made, err := muxtest.NewMP4(c, slices.Clone(s.Media))
 	proxytest.Must(t, err)
 	return &pipeline{c, made, made.Newest(), hls.New(hls.Options{Date: made.Date})}
 }
@@ -104,12 +105,17 @@ func newPipeline(t testing.TB, c *camera) *pipeline {
 // run sends the given number of video frames, one every 40 ms.
 func (f *pipeline) run(pictures int) {
 	for range pictures {
-		f.next()
 		time.Sleep(40 * time.Millisecond)
-		f.packager.Work(1 << 20)
-		for next := f.last.After(); next != nil; next = next.After() {
-			f.last = next
-			f.muxer.Add(next)
-		}
+		f.step()
+	}
+}
+
+// step sends one video frame at once.
+func (f *pipeline) step() {
+	f.next()
+	f.packager.Work(1 << 20)
+	for next := f.last.After(); next != nil; next = next.After() {
+		f.last = next
+		f.muxer.Add(next)
 	}
 }

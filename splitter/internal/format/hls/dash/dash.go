@@ -5,7 +5,8 @@
 // The package knows nothing of HTTP.
 //
 // The manifest's timeline is this machine's Unix time, whichever muxer made a segment. Players therefore continue
-// across a change of muxer, and see a source outage as a gap. New parameter sets or tracks start a new Period.
+// across a change of muxer, and see a source outage as a gap in the media. New parameter sets or tracks start a new
+// Period.
 package dash
 
 import (
@@ -56,12 +57,17 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, track, kind, number := parseFileName(name)
+	id, file := parseFileName(name)
 	if id != mux.id {
 		return nil, hls.ErrNotFound
 	}
+	return mux.get(ctx, all, file)
+}
+
+// get is Get for a name, whichever muxer has listed it.
+func (mux *Muxer) get(ctx context.Context, all []hls.Segment, name fileName) (*hls.Response, error) {
 	for i := range all {
-		pieces, err := mux.file(ctx, &all[i], track, kind, number)
+		pieces, err := mux.file(ctx, all, i, name)
 		if err != nil {
 			return nil, err
 		}
@@ -69,7 +75,7 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * mux.source.TargetDuration()}, nil
 		}
 	}
-	if last := &all[len(all)-1]; kind == "seg" && isSegmentEnd(last, track, number) {
+	if last := &all[len(all)-1]; name.kind == "seg" && isSegmentEnd(last, name.track, name.number) {
 		if err := mux.source.WaitSegment(ctx, last.Number); err != nil {
 			return nil, err
 		}
@@ -78,17 +84,20 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 	return nil, hls.ErrNotFound
 }
 
-// file returns one track of s as a file: its init segment if kind is "init", or its media segment if kind is "seg".
-// number is the init segment's number or the media's start time. file returns nil if s does not match.
-func (mux *Muxer) file(
-	ctx context.Context, s *hls.Segment, name trackName, kind string, number int64,
-) ([][]byte, error) {
-	switch t, ok := trackOf(s, name); {
+// file returns one track of all[i] as its init segment or media segment, or nil if that has another name. A media
+// segment is also found by the start of its media, which older releases list.
+func (mux *Muxer) file(ctx context.Context, all []hls.Segment, i int, name fileName) ([][]byte, error) {
+	s := &all[i]
+	switch t, ok := trackOf(s, name.track); {
 	case !ok:
-	case kind == "init" && number == int64(s.Inits):
+	case name.kind == "init" && name.number == int64(s.Inits):
 		return [][]byte{t.init()}, nil
-	case kind == "seg":
-		if at, duration := t.span(); duration > 0 && at == number {
+	case name.kind == "seg":
+		at, duration := t.span()
+		if duration == 0 || at < name.number {
+			break
+		}
+		if listed, _ := mux.listedSpan(all, s, name.track); name.number == at || name.number == listed {
 			return mux.content(ctx, t)
 		}
 	}
@@ -106,17 +115,33 @@ func (mux *Muxer) filePrefix(track trackName, kind string) string {
 	return Prefix + mux.id + "_" + string(track) + "_" + kind + "_"
 }
 
+// fileSuffix returns what follows the number in a file name. In a ladder it names the rendition, for Ladder.Substitute.
+// That stands after a dot, where releases that do not know it ignore it.
+func (mux *Muxer) fileSuffix(extension string) string {
+	if name := mux.source.Name(); name != "" {
+		return "." + name + extension
+	}
+	return extension
+}
+
+// A fileName identifies a file of a muxer.
+type fileName struct {
+	track  trackName
+	kind   string // "init" or "seg"
+	number int64  // the init segment's number, or the media segment's time
+}
+
 // parseFileName splits the name of a muxer's file. id is "" for any other name.
-func parseFileName(name string) (id string, track trackName, kind string, number int64) {
+func parseFileName(name string) (id string, _ fileName) {
 	rest, hasPrefix := strings.CutPrefix(name, Prefix)
 	rest, _, _ = strings.Cut(rest, ".")
 	fields := strings.Split(rest, "_")
 	if !hasPrefix || len(fields) != 4 {
-		return "", "", "", 0
+		return "", fileName{}
 	}
 	number, err := strconv.ParseInt(fields[3], 10, 64)
 	if err != nil {
-		return "", "", "", 0
+		return "", fileName{}
 	}
-	return fields[0], trackName(fields[1]), fields[2], number
+	return fields[0], fileName{trackName(fields[1]), fields[2], number}
 }

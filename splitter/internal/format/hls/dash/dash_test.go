@@ -67,11 +67,13 @@ type player struct {
 	l       *Muxer
 	seen    map[string]string // body of each fetched file
 	attrs   map[string]string // attributes by period and content type
+	starts  map[string]int64  // of the entries
+	holes   int               // files whose media starts later than their entry
 	latency time.Duration     // age of the end of the newest segment
 }
 
 func newPlayer(t testing.TB, mux *Muxer) *player {
-	return &player{t: t, l: mux, seen: map[string]string{}, attrs: map[string]string{}}
+	return &player{t: t, l: mux, seen: map[string]string{}, attrs: map[string]string{}, starts: map[string]int64{}}
 }
 
 func (p *player) reload() (m mpd) {
@@ -103,8 +105,9 @@ func (p *player) reload() (m mpd) {
 	return m
 }
 
-// segments checks that each new segment has the start time and duration that the manifest gives. Its
-// media may overlap the next segment by a step of the clock, but its entry must not.
+// segments checks that the entries have no hole and never change, and that each new segment's media ends as listed. It
+// may overlap the next segment by a step of the clock, but its entry must not. It starts as listed, except after an
+// outage.
 func (p *player) segments(s *adaptationSet) {
 	p.t.Helper()
 	all, maxStep := s.Track.Template.S, s.Track.Template.Rate*3/1000
@@ -112,6 +115,14 @@ func (p *player) segments(s *adaptationSet) {
 		if i > 0 && all[i-1].T+all[i-1].D > at.T {
 			p.t.Errorf("%s: %v overlaps %v", s.Type, all[i-1], at)
 		}
+		if i > 0 && all[i-1].T+all[i-1].D+maxStep+1 < at.T {
+			p.t.Errorf("%s: a hole between %v and %v", s.Type, all[i-1], at)
+		}
+		key := fmt.Sprint(s.Type, " that ends at ", at.T+at.D)
+		if start, ok := p.starts[key]; ok && start != at.T {
+			p.t.Errorf("%s started at %d, and now at %d", key, start, at.T)
+		}
+		p.starts[key] = at.T
 		file := p.fetch(strings.Replace(s.Track.Template.Media, "$Time$", fmt.Sprint(at.T), 1))
 		if file == "" {
 			continue
@@ -123,7 +134,11 @@ func (p *player) segments(s *adaptationSet) {
 		for _, x := range track.Samples {
 			duration += int64(x.Duration)
 		}
-		isAsListed := int64(track.BaseTime) == at.T && duration >= at.D && duration <= at.D+maxStep
+		hole := int64(track.BaseTime) - at.T
+		if hole != 0 {
+			p.holes++
+		}
+		isAsListed := hole >= 0 && hole+duration >= at.D && hole+duration <= at.D+maxStep
 		if len(parts) != 1 || len(parts[0].Tracks) != 1 || !isAsListed {
 			p.t.Errorf("%s at %d for %d has %d tracks, at %d for %d", s.Type, at.T, at.D, len(parts[0].Tracks),
 				track.BaseTime, duration)
@@ -206,14 +221,8 @@ func TestManifest(t *testing.T) {
 		if m = p.reload(); len(m.Period) != 1 {
 			t.Errorf("%d periods after a gap, want the one", len(m.Period))
 		}
-		gaps := 0
-		for i, s := range m.Period[0].Sets[0].Track.Template.S[1:] {
-			if before := m.Period[0].Sets[0].Track.Template.S[i]; s.T > before.T+before.D+90000 {
-				gaps++
-			}
-		}
-		if gaps != 1 {
-			t.Errorf("%d gaps, want one", gaps)
+		if n := len(m.Period[0].Sets[0].Track.Template.S); n > 2 || p.holes > 0 {
+			t.Errorf("%d segments after a gap, of which %d start late; want only the new ones", n, p.holes)
 		}
 
 		for _, text := range strings.Split(setsCIF, ",") { // a source with another resolution
@@ -261,7 +270,9 @@ func TestDrift(t *testing.T) {
 			p.reload()
 			for began, i := p.latency, 0; i < 20; i++ { // 200 ms of drift in total
 				f.run(25 * 10)
-				p.reload()
+				if p.reload(); p.holes > 0 {
+					t.Fatal("a step of the clock has changed the name of a segment")
+				}
 				off := p.latency - began // the cuts move by a whole GOP when the keyframes have drifted across the grid
 				if (off - off.Round(time.Second)).Abs() > 50*time.Millisecond {
 					t.Fatalf("after %d s the last segment ended %v ago, and %v at first", f.videoFrames/25,

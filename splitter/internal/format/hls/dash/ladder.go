@@ -2,6 +2,8 @@ package dash
 
 import (
 	"context"
+	"path"
+	"strings"
 
 	"weir/splitter/internal/format/hls"
 )
@@ -23,10 +25,24 @@ func (l *Ladder) Get(ctx context.Context, name string) (*hls.Response, error) {
 	if err != nil {
 		return nil, err
 	}
-	id, _, _, _ := parseFileName(name)
+	id, _ := parseFileName(name)
 	for _, m := range all {
 		if m.ID() == id {
 			return New(m, l.query).Get(ctx, name)
+		}
+	}
+	return nil, hls.ErrNotFound
+}
+
+// Substitute is Muxer.Substitute, from the rendition that the name has.
+func (l *Ladder) Substitute(ctx context.Context, name string) (*hls.Response, error) {
+	all, err := l.source.Wait(ctx)
+	if err != nil {
+		return nil, err
+	}
+	for _, m := range all {
+		if mux := New(m, l.query); strings.HasSuffix(name, mux.fileSuffix(path.Ext(name))) {
+			return mux.Substitute(ctx, name)
 		}
 	}
 	return nil, hls.ErrNotFound

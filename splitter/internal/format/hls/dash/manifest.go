@@ -1,8 +1,11 @@
 package dash
 
 import (
+	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"sort"
 	"strings"
@@ -25,6 +28,7 @@ type presentation struct {
 	histories map[string]*history // by the ID of the muxer
 	newest    change              // that has started a Period
 	pairings  map[pairing]bool    // whether the tracks are aligned
+	rankings  map[string][]string // the keys of the video tracks, lowest first, by the ID of the Period
 }
 
 // A pairing is two video tracks in a Period.
@@ -35,15 +39,15 @@ func (p *presentation) manifest(ctx context.Context, all []*hls.Muxer, query str
 	var windows []window
 	horizon := manifest.Forever
 	for _, m := range all {
-		segments, listed, err := m.Segments(ctx)
+		retained, listed, err := m.Segments(ctx)
 		if err != nil {
 			return nil, err
 		}
-		segments = segments[len(segments)-listed:]
+		segments := retained[len(retained)-listed:]
 		if gap, ok := m.OpenGap(); ok && gap.Number == segments[listed-1].Number+1 { // a failure must be known at once
 			segments = append(segments, gap)
 		}
-		windows = append(windows, window{Muxer: New(m, query), segments: segments})
+		windows = append(windows, window{Muxer: New(m, query), segments: segments, retained: retained})
 		horizon = min(horizon, endOf(&segments[len(segments)-1]))
 	}
 	p.mu.Lock()
@@ -75,6 +79,7 @@ func (p *presentation) finalManifest(ctx context.Context, all []*hls.Muxer, quer
 
 // describe returns the manifest of the windows up to horizon.
 func (p *presentation) describe(windows []window, horizon time.Duration) *manifest.MPD {
+	hasRestarted := skipOutage(windows)
 	end := p.follow(windows, horizon)
 	var renditions [][]manifest.Run
 	var expired time.Duration // some rendition has lost its segments before this time
@@ -85,19 +90,51 @@ func (p *presentation) describe(windows []window, horizon time.Duration) *manife
 		}
 	}
 	last := &windows[len(windows)-1]
-	mpd := last.newMPD()
+	mpd := last.newMPD(hasRestarted)
 	mpd.Periods = manifest.Periods(renditions, windows[0].source.Splices(), end)
 	for len(mpd.Periods) > 1 && mpd.Periods[1].Start <= expired+manifest.Tolerance {
 		mpd.Periods = mpd.Periods[1:]
 	}
-	known := p.pairings
-	p.pairings = map[pairing]bool{}
+	known, rankings := p.pairings, p.rankings
+	p.pairings, p.rankings = map[pairing]bool{}, map[string][]string{}
 	for i := range mpd.Periods {
 		period := &mpd.Periods[i]
 		period.ID = last.periodID(period)
 		period.AreAligned = p.keepAlignment(*period, known, last.source.Ladder())
+		p.rankings[period.ID] = keepRanking(period, rankings[period.ID])
 	}
 	return mpd
+}
+
+// keepRanking raises the bandwidths of a Period's video tracks so that those of one codec keep the given order, and
+// returns it. dash.js stops loading video for good when two of them change places. A nil order is chosen by the pixel
+// rates first, since the bit rates may yet be those of a still scene.
+func keepRanking(period *manifest.Period, ranking []string) []string {
+	videos := map[string]*manifest.Representation{}
+	for i, r := range period.Representations {
+		if r.Kind == media.Video {
+			videos[r.Key] = &period.Representations[i]
+		}
+	}
+	if ranking == nil {
+		ranking = slices.Sorted(maps.Keys(videos))
+		slices.SortStableFunc(ranking, func(a, b string) int { return compareQuality(videos[a], videos[b]) })
+	}
+	least := map[int]int64{} // by SetID
+	for _, key := range ranking {
+		if r := videos[key]; r != nil {
+			r.Bandwidth = max(r.Bandwidth, least[r.SetID])
+			least[r.SetID] = r.Bandwidth + 1
+		}
+	}
+	return ranking
+}
+
+func compareQuality(a, b *manifest.Representation) int {
+	pixelRate := func(r *manifest.Representation) int {
+		return r.Init.Width * r.Init.Height * max(1, int(math.Round(r.FrameRate)))
+	}
+	return cmp.Or(cmp.Compare(pixelRate(a), pixelRate(b)), cmp.Compare(a.Bandwidth, b.Bandwidth))
 }
 
 // keepAlignment returns a Period.AreAligned that keeps its first answer, since the AdaptationSets of a Period must not
@@ -122,14 +159,19 @@ type window struct {
 	*Muxer
 	*history
 	segments []hls.Segment
+	retained []hls.Segment // those, and the older ones that can still be fetched
 }
 
-// newMPD returns a manifest without Periods.
-func (w *window) newMPD() *manifest.MPD {
+// newMPD returns a manifest without Periods. hasRestarted is the result of skipOutage.
+func (w *window) newMPD(hasRestarted bool) *manifest.MPD {
 	target := w.source.TargetDuration()
 	var length, longest time.Duration
 	for _, s := range w.segments {
 		length, longest = length+s.Lasts, max(longest, s.Lasts)
+		_, listed := w.listedSpan(w.retained, &s, muxedTracks[0])
+		if _, own := spanOf(&s, muxedTracks[0]); listed > own {
+			longest = max(longest, media.Time(listed, s.Head.Configs()[0].ClockRate))
+		}
 	}
 	// Listed segments are complete, and players poll every half target duration, so a delay of two target durations is
 	// enough. A ladder waits for its slowest rendition, and its players need a buffer in which to step down.
@@ -137,8 +179,12 @@ func (w *window) newMPD() *manifest.MPD {
 	if w.source.Ladder() != nil {
 		delay, longest = delay+target, max(longest, target+time.Second/2)
 	}
+	depth := 7 * target
+	if hasRestarted { // a player that waits before the outage must find itself outside the window
+		depth = delay
+	}
 	return &manifest.MPD{MinBufferTime: target, MaxSegmentDuration: longest, Live: &manifest.Live{
-		PublishTime: time.Now(), UpdateInterval: target / 2, TimeShiftDepth: max(length, 7*target),
+		PublishTime: time.Now(), UpdateInterval: target / 2, TimeShiftDepth: max(length, depth),
 		PresentationDelay: delay,
 	}}
 }
@@ -195,19 +241,19 @@ func (w *window) describe(of *run, segments []hls.Segment) (all []manifest.Repre
 }
 
 // template lists one track of a run's segments.
-func (mux *Muxer) template(all []hls.Segment, name trackName) manifest.SegmentTemplate {
+func (w *window) template(all []hls.Segment, name trackName) manifest.SegmentTemplate {
 	first, _ := trackOf(&all[0], name)
 	query := ""
-	if mux.query != "" {
-		query = "?" + strings.ReplaceAll(mux.query, "$", "$$")
+	if w.query != "" {
+		query = "?" + strings.ReplaceAll(w.query, "$", "$$")
 	}
 	t := manifest.SegmentTemplate{
 		Timescale: first.ClockRate,
-		Init:      fmt.Sprintf("%s%d.mp4%s", mux.filePrefix(name, "init"), all[0].Inits, query),
-		Media:     mux.filePrefix(name, "seg") + "$Time$.m4s" + query,
+		Init:      fmt.Sprintf("%s%d%s", w.filePrefix(name, "init"), all[0].Inits, w.fileSuffix(".mp4")+query),
+		Media:     w.filePrefix(name, "seg") + "$Time$" + w.fileSuffix(".m4s") + query,
 	}
 	for i := range all {
-		if at, duration := spanOf(&all[i], name); duration > 0 {
+		if at, duration := w.listedSpan(w.retained, &all[i], name); duration > 0 {
 			t.Timeline = append(t.Timeline, manifest.Span{Start: at, Duration: duration})
 		}
 	}

@@ -2,6 +2,7 @@ package dash
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"weir/splitter/internal/format/hls"
@@ -20,9 +21,12 @@ const (
 // cannot do without it: dash.js repeats the URL, whatever later manifests say, and then reports a fatal error.
 //
 // All muxers share the timeline, so the replacement is this muxer's media at that time, or else a segment without
-// samples. It must not be cached, because its bytes are not those of the original.
+// samples. It must not be cached, because its bytes are not those of the original. If the two muxers have the same
+// segments, Substitute behaves as Get does: ffmpeg and VLC keep the names of their first manifest for ever.
 func (mux *Muxer) Substitute(ctx context.Context, name string) (*hls.Response, error) {
-	id, track, kind, number := parseFileName(name)
+	id, file := parseFileName(name)
+	track := file.track
+	kind, number := file.kind, file.number
 	if id == mux.id || len(id) != len(mux.id) {
 		return nil, hls.ErrNotFound
 	}
@@ -30,6 +34,15 @@ func (mux *Muxer) Substitute(ctx context.Context, name string) (*hls.Response, e
 		all, _, err := mux.source.Segments(ctx)
 		if err != nil {
 			return nil, err
+		}
+		if kind == "seg" {
+			res, err := mux.get(ctx, all, file)
+			if err == nil {
+				res.Keeps = 0
+			}
+			if !errors.Is(err, hls.ErrNotFound) {
+				return res, err
+			}
 		}
 		last := &all[len(all)-1]
 		var pieces [][]byte

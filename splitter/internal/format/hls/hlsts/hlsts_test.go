@@ -9,23 +9,6 @@ import (
 	"weir/splitter/internal/media"
 )
 
-func TestConvertLegacy(t *testing.T) {
-	const audio = `#EXT-X-MEDIA:TYPE=AUDIO,GROUP-ID="a",NAME="English",LANGUAGE="en",DEFAULT=YES,URI=`
-	const variant, target = "\n#EXT-X-STREAM-INF:BANDWIDTH=9,CODECS=", "#EXT-X-TARGETDURATION:2\n"
-	f := func(source, want string) {
-		t.Helper()
-		if got, err := ConvertLegacy([]byte("#EXTM3U\n" + source)); string(got) != "#EXTM3U\n"+want {
-			t.Errorf("got %v and\n%s\nwant\n%s", err, got, want)
-		}
-	}
-	f(audio+`"a.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.m3u8"+variant+`"avc1"`+"\nv.m3u8\n",
-		audio+`"a.ts.m3u8"`+variant+`"avc1,ac-3",AUDIO="a"`+"\nv.ts.m3u8\n")
-	f(audio+`"a.m3u8"`+variant+`"avc1,fLaC",AUDIO="a"`+"\nv.m3u8\n", variant[1:]+`"avc1"`+"\nv.ts.m3u8\n")
-	const numbers = target + "#EXT-X-MEDIA-SEQUENCE:17\n#EXT-X-DISCONTINUITY-SEQUENCE:3\n"
-	f(numbers+`#EXT-X-MAP:URI="a_init0.mp4"`+"\n#EXTINF:2,\na_seg17.m4s\n",
-		"#EXT-X-VERSION:3\n"+numbers+"#EXTINF:2.00000,\na_map0.seg17.1.ts\n")
-}
-
 // Each frame goes to one segment of video, although the frames lag behind the boundaries of their own segments.
 func TestEachAudioFrameIsSharedOnce(t *testing.T) {
 	const ms, length, frame, lag = time.Millisecond, 2 * time.Second, 20 * time.Millisecond, 100 * time.Millisecond

@@ -17,7 +17,6 @@ import (
 	"weir/splitter/internal/format/mp4/audioentry"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 )
 
 // A Track is a track that was selected for playback.
@@ -98,7 +97,7 @@ func (t *Track) Describe(entry box.Box) bool {
 	case *box.VisualSampleEntryBox:
 		t.Kind, t.CodecString = media.Video, videoCodec(x)
 		if c := bmff.NALCodec(x); c != rtp.Other {
-			params, err := frames.ParseVideoParams(c, t.Decoder.Sets)
+			params, err := media.ParseVideoParams(c, t.Decoder.Sets)
 			if errors.Is(err, codec.ErrNoParameterSets) {
 				t.bareEntry = x
 			} else if err == nil && min(x.Width, x.Height) == 0 {

@@ -13,7 +13,6 @@ import (
 	"weir/splitter/internal/format/matroska"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
-	"weir/splitter/internal/media/frames"
 	"weir/splitter/internal/vod/asset/index"
 )
 
@@ -125,7 +124,7 @@ func (r *reader) align(head firstBlocks) (start time.Duration) {
 // first frames show it.
 func reorderDelay(t *track, blocks []matroska.Block) time.Duration {
 	depth := 0
-	if params, err := frames.ParseVideoParams(t.Codec.RTP(), t.Decoder.Sets); err == nil {
+	if params, err := media.ParseVideoParams(t.Codec.RTP(), t.Decoder.Sets); err == nil {
 		depth = params.ReorderDepth
 	}
 	for i, b := range blocks {

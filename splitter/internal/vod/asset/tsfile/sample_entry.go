@@ -78,7 +78,7 @@ func videoEntry(s *mpegts.Stream) (box.Box, error) {
 	return entry, nil
 }
 
-func videoParams(s *mpegts.Stream) (*frames.VideoParams, error) {
+func videoParams(s *mpegts.Stream) (*media.VideoParams, error) {
 	var sets [][]byte
 	for _, f := range s.Frames {
 		for unit := range codec.NALUnits(f.Data) {
@@ -87,7 +87,7 @@ func videoParams(s *mpegts.Stream) (*frames.VideoParams, error) {
 		if !f.IsKey {
 			continue
 		}
-		params, err := frames.ParseVideoParams(s.Codec.RTP(), sets)
+		params, err := media.ParseVideoParams(s.Codec.RTP(), sets)
 		if err != nil {
 			return nil, index.ErrBadParameterSets
 		}

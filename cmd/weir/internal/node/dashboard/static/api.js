@@ -3,26 +3,43 @@
 // The base keeps a reverse proxy's prefix, and drops credentials from the address bar, which fetch would refuse.
 const base = new URL('api/v1/', location.origin + location.pathname);
 
-// url returns the URL of an operation. It leaves out empty parameters.
+// url returns the URL of an operation. It leaves out empty parameters. prompt=none keeps the browser from holding
+// back a 401 response behind its login prompt, which would look like a timeout.
 export function url(operation, params = {}) {
-  const query = String(new URLSearchParams(Object.entries(params).filter(([, value]) => value)));
-  return base + operation + (query && '?' + query);
+  const query = new URLSearchParams(Object.entries({...params, prompt: 'none'}).filter(([, value]) => value));
+  return `${base}${operation}?${query}`;
 }
 
 // at returns an operation whose path ends in a name, such as that of a stream.
 export const at = (collection, name) =>
   collection + '/' + name.replace(/^\//, '').split('/').map(encodeURIComponent).join('/');
 
+// An AccessError means that the edge serves no request of this page. Its state is 'down' or 'signed out'.
+export class AccessError extends Error {
+  constructor(state) {
+    super(state === 'down' ? 'This edge does not respond.' : 'This edge has rejected the admin token.');
+    this.state = state;
+  }
+}
+
+// errorOf converts an error response. The API's own are problem details; others are from its guard or a reverse proxy.
+async function errorOf(response) {
+  if (response.status === 401) return new AccessError('signed out');
+  const problem = await response.json().catch(() => null);
+  if (problem?.detail) return new Error([problem.detail, ...problem.errors ?? []].join(': '));
+  if (response.status >= 502) return new AccessError('down');
+  return new Error(`the response has the status ${response.status}`);
+}
+
 // request returns the response's JSON, or throws an Error whose message is for the operator.
 export async function request(method, operation, {params, body, timeout = 30_000} = {}) {
   const options = {method, body: JSON.stringify(body), signal: AbortSignal.timeout(timeout)};
   if (body) options.headers = {'Content-Type': 'application/json'};
   const response = await fetch(url(operation, params), options).catch(() => {
-    throw new Error('This edge does not respond. The page shows its last known state.');
+    throw new AccessError('down');
   });
-  if (response.ok) return response.status === 204 ? null : response.json();
-  const problem = await response.json().catch(() => ({detail: `the response has the status ${response.status}`}));
-  throw new Error([problem.detail, ...problem.errors ?? []].join(': '));
+  if (!response.ok) throw await errorOf(response);
+  return response.status === 204 ? null : response.json();
 }
 
 export const get = (operation, params) => request('GET', operation, {params, timeout: 10_000});

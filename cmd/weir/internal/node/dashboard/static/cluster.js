@@ -13,14 +13,17 @@ const maxListedPulls = 1000; // of one edge, by the API
 const load = (title, field, format) =>
   ({title, kind: 'number', cell: ({load}) => load && field in load && format(load[field])});
 
-// byStream returns a row for each stream: the edges at which it enters the cluster, and those that relay it.
+// byStream returns a row for each stream: the edges at which it enters the cluster, those that relay it, and those
+// that package it. A packager's own report is preferred, since those of other edges can lag.
 function byStream(nodes) {
   const rows = new Map();
   for (const node of nodes) {
-    for (const {stream, peer, input} of node.pulls ?? []) {
+    for (const {stream, peer, input, packager, spares} of node.pulls ?? []) {
       if (!rows.has(stream)) rows.set(stream, {stream, direct: [], relayed: []});
-      if (peer) rows.get(stream).relayed.push(`${node.name} (from ${peer})`);
-      else rows.get(stream).direct.push(`${node.name} (${input ?? 'from the origin'})`);
+      const row = rows.get(stream);
+      if (peer) row.relayed.push(`${node.name} (from ${peer})`);
+      else row.direct.push(`${node.name} (${input ?? 'from the origin'})`);
+      if (packager === node.name || !row.packager) Object.assign(row, {packager, spares});
     }
   }
   return [...rows.values()].sort((a, b) => naturalOrder(a.stream, b.stream));
@@ -53,6 +56,8 @@ export function clusterView() {
     columns: [
       {title: 'Stream', cell: row => row.stream},
       {title: 'Received by', cell: row => row.direct.join(', ')},
+      {title: 'Packager', cell: row => row.packager},
+      {title: 'Spares', cell: row => row.packager && (row.spares?.join(', ') ?? 'none')},
       {title: 'Relayed by', kind: 'wide', cell: row => row.relayed.join(', ')},
     ],
   });

@@ -27,16 +27,15 @@ export function edgeView() {
     title: 'Settings', key: setting => setting.name, empty: 'No settings match.',
     controls: [search, actionButton('Reload', {run: reload, done: describeReload})],
     columns: [
-      {title: 'Name', cell: s => [s.alias ?? s.name, s.needs_restart && [' ', badge('warn', 'needs a restart')]]},
+      {title: 'Name', cell: s => [s.name, s.needs_restart && [' ', badge('warn', 'needs a restart')]]},
       {title: 'Set by', cell: s => s.source ?? 'default'},
       {title: 'Value', kind: 'wide', isUnlabeled: true, cell: s => el('code', s.value)},
     ],
   });
   let settings; // fetched only once, since they may list thousands of sources
-  let aliases = new Map();
 
   function describeReload({changed = [], need_restart: pending, warnings = []}) {
-    const list = names => names.map(name => aliases.get(name) ?? name).join(', ');
+    const list = names => names.join(', ');
     return `Reloaded. Changed: ${list(changed) || 'nothing'}.` + (pending ? ` Needs a restart: ${list(pending)}.` : '') +
       warnings.map(text => ` ${text}.`).join('');
   }
@@ -48,8 +47,7 @@ export function edgeView() {
   // showSettings lists the defaults only in a search.
   function showSettings() {
     const text = search.value.trim();
-    const matches = s => s.name.includes(text) || s.alias?.includes(text);
-    configuration.show((settings ?? []).filter(s => text ? matches(s) : s.source || s.needs_restart));
+    configuration.show((settings ?? []).filter(s => text ? s.name.includes(text) : s.source || s.needs_restart));
   }
 
   async function refresh(nodePromise) {
@@ -61,7 +59,6 @@ export function edgeView() {
     update(drain, drainButton(node));
     if (document.activeElement !== level) level.value = node.log_level;
     settings ??= (await get('config')).settings;
-    aliases = new Map(settings.map(s => [s.name, s.alias]));
     showSettings();
   }
 

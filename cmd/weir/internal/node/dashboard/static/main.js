@@ -1,7 +1,7 @@
 // The router and the refresh loop. A view is a function from the URL's parameters to {title, content, refresh, close}.
-// Its refresh gets a promise of the API's node object.
+// Its refresh gets a promise of the API's node object, and may change its title.
 
-import {countStreams, get, onEvent} from './api.js';
+import {AccessError, countStreams, get, onEvent} from './api.js';
 import {badge, el, fill} from './ui.js';
 import {update} from './widgets.js';
 import {cacheView} from './cache.js';
@@ -25,11 +25,19 @@ const views = new Map(Object.entries({
 // Figures are polled. An event brings the next refresh forward, but a flood of events must not load the edge.
 const pollInterval = 5000, minInterval = 2500;
 
+// A hidden tab requests only the node, for its title.
+const hiddenInterval = 30_000;
+
 // A refresh costs the edge about 2 µs per stream, so both intervals double above this number of streams.
 const manyStreams = 2000;
 
 const error = document.getElementById('error');
 let view, timer, lastRefresh = 0, lastEvent = 0, slowdown = 1;
+
+// access is the state of the last request for the node: 'up', 'down', 'signed out' or 'error'. The badge, the title and
+// the look of the view follow from it.
+let access = 'up';
+const accessTitles = {'down': 'Edge down', 'signed out': 'Signed out', 'error': 'Error'};
 
 function route() {
   const [name, query] = location.hash.split('?');
@@ -38,27 +46,48 @@ function route() {
   view = views.get(current)(new URLSearchParams(query));
   fill(document.getElementById('view'), view.content);
   for (const link of document.querySelectorAll('nav a')) link.ariaCurrent = link.hash === current ? 'page' : null;
-  document.title = `${view.title} · Weir`;
+  showTitle();
   refresh();
 }
 
 function schedule(delay) {
   clearTimeout(timer);
-  timer = setTimeout(() => document.hidden || refresh(), delay);
+  timer = setTimeout(() => refresh(document.hidden), delay);
 }
 
-async function refresh() {
+async function refresh(isHidden = false) {
   clearTimeout(timer);
   const started = lastRefresh = performance.now(), node = get('node');
-  const results = await Promise.allSettled([node.then(showNode), view.refresh?.(node)]);
+  const [ofNode, ofView] = await Promise.allSettled([node.then(showNode), isHidden || view.refresh?.(node)]);
   if (started !== lastRefresh) return;
-  const failure = results.find(result => result.reason);
+  if (ofNode.reason) showNoAccess(ofNode.reason);
+  showError(ofNode.reason ?? ofView.reason);
+  showTitle();
+  schedule(isHidden ? hiddenInterval : slowdown * (lastEvent > started ? minInterval : pollInterval));
+}
+
+function showTitle() {
+  document.title = `${access === 'up' ? view.title : accessTitles[access]} · Weir`;
+}
+
+function showError(failure) {
   error.hidden = !failure;
-  update(error, failure?.reason.message);
-  schedule(slowdown * (lastEvent > started ? minInterval : pollInterval));
+  update(error, failure && el('span.grow', failure.message, access !== 'up' && ' The page is not current.'),
+    access === 'signed out' && el('button', {type: 'button', onclick: () => location.reload()}, 'Sign in'));
+}
+
+function setAccess(state) {
+  access = state;
+  document.body.classList.toggle('stale', access !== 'up');
+}
+
+function showNoAccess(failure) {
+  setAccess(failure instanceof AccessError ? failure.state : 'error');
+  update(document.getElementById('node'), badge(access === 'signed out' ? 'warn' : 'bad', access));
 }
 
 function showNode(node) {
+  setAccess('up');
   slowdown = countStreams(node) > manyStreams ? 2 : 1;
   const unready = node.empty ? ['muted', 'empty'] : ['bad', 'not ready'];
   const [tone, state] = node.draining ? ['warn', 'draining'] : node.ready ? ['good', 'ready'] : unready;
@@ -66,12 +95,13 @@ function showNode(node) {
 }
 
 onEvent(() => {
+  if (document.hidden) return;
   lastEvent = performance.now();
   schedule(lastRefresh + slowdown * minInterval - lastEvent);
 });
-addEventListener('refresh', refresh); // see act in widgets.js
+addEventListener('refresh', () => refresh()); // see act in widgets.js
 document.addEventListener('visibilitychange', () => schedule(0));
-matchMedia('(prefers-color-scheme: dark)').onchange = refresh; // redraws the charts
+matchMedia('(prefers-color-scheme: dark)').onchange = () => refresh(); // redraws the charts
 addEventListener('hashchange', () => {
   route();
   scrollTo(0, 0);

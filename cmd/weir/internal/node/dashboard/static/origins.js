@@ -2,9 +2,10 @@
 
 import {at, get, request} from './api.js';
 import {listTable} from './table.js';
-import {badge, el} from './ui.js';
+import {badge, copyButton, el} from './ui.js';
 import {
-  actionButton, causeFirst, formatCount, formatPercent, formatSince, hiddenHeading, statusCounts, update,
+  actionButton, causeFirst, formatAge, formatCount, formatPercent, formatSince, hiddenHeading, statusCounts, unfinished,
+  update,
 } from './widgets.js';
 
 const tones = {up: 'good', idle: 'muted', ejected: 'warn', down: 'bad'};
@@ -12,8 +13,36 @@ const tones = {up: 'good', idle: 'muted', ejected: 'warn', down: 'bad'};
 const drainButton = ({name, draining}) => actionButton(draining ? 'Resume' : 'Drain', {
   question: !draining && `Stop sending new viewers to ${name}, at every edge?`,
   run: () => request('PATCH', at('origins', name), {body: {draining: !draining, everywhere: true}}),
-  done: `${draining ? 'Resumed' : 'Draining'} ${name}.`,
+  done: draining ? () => describeResume(name) : `Draining ${name}.`,
 });
+
+const readyCommand = 'weir agent -ready';
+
+// describeResume asks for the origin again, since an edge cannot end the drain of an agent.
+async function describeResume(name) {
+  const {items} = await get('origins', {limit: 10_000});
+  const origin = items.find(o => o.name === name && o.draining);
+  if (!origin) return `Resumed ${name}.`;
+  if (!origin.drained_by.includes('agent')) return unfinished(`${name} is still draining.`);
+  return unfinished(`${name} is still drained by its agent ${origin.agent}. Start the agent if it has stopped, or run ` +
+    'this on its host:', [el('code', readyCommand), copyButton(readyCommand, 'Copy the command')]);
+}
+
+const drainers = {operator: 'an operator', agent: 'its agent'};
+
+const stateBadges = origin => [
+  healthBadge(origin),
+  origin.draining && [' ', badge('warn', 'draining')],
+  origin.drained_by && el('span.muted', ' by ', origin.drained_by.map(by => drainers[by]).join(' and ')),
+  origin.agent_lost && [' ', badge('bad', 'agent lost')],
+  origin.full && [' ', badge('warn', 'full')],
+];
+
+// lastError dates an error that is over, so that it is not taken for a current one.
+function lastError({reason, last_error: error, last_error_at: time}) {
+  if (reason) return causeFirst(reason);
+  return error && el('span.muted', time && `${formatAge(time)} ago: `, causeFirst(error));
+}
 
 // isFailing is true for an origin that fails most requests, even if it passes its health checks.
 const isFailing = ({recent}) => recent.failures >= 3 && 2 * recent.failures > recent.requests;
@@ -48,21 +77,20 @@ export function originsView() {
     rowClass: o => o.state === 'down' || isFailing(o) ? 'failed' : '',
     columns: [
       {title: 'Origin', cell: o => [o.agent && `${o.agent} `, `${o.scheme}://${o.name}`]},
-      {title: 'State', kind: 'stacked', isUnlabeled: true,
-        cell: o => [healthBadge(o), o.draining && [' ', badge('warn', 'draining')],
-          o.full && [' ', badge('warn', 'full')]]},
+      {title: 'State', kind: 'stacked', isUnlabeled: true, cell: stateBadges},
       {title: 'Since', cell: o => o.since && formatSince(o.since).replace('since ', '')},
       {title: 'Paths', cell: o => o.pools?.join(', ')},
       {title: 'Streams', kind: 'wide', cell: o => o.streams && listStreams(o.streams)},
       {title: 'Weight', kind: 'number', cell: o => formatCount(o.weight)},
       {title: 'Sessions', kind: 'number', cell: o => formatSessions(o, totals)},
-      {title: 'Load', kind: 'number', cell: o => 'load' in o && formatPercent(o.load)},
+      {title: 'Load', kind: 'number',
+        cell: o => 'load' in o && !o.agent_lost && el('span.nowrap', formatPercent(o.load))},
       {title: 'Status in 25 s', kind: 'stacked', cell: o => statusCounts(o.recent)},
       {title: 'Errors', kind: 'number', cell: recentErrors},
       {title: 'First byte', kind: 'number',
         cell: o => o.recent.first_byte_seconds && formatLatency(o.recent.first_byte_seconds)},
       {title: 'Failed connects', kind: 'number', cell: o => `${formatCount(o.failures)} of ${formatCount(o.dials)}`},
-      {title: 'Last error', kind: 'wide', cell: o => causeFirst(o.reason ?? o.last_error)},
+      {title: 'Last error', kind: 'wide', cell: lastError},
       {title: 'Actions', kind: 'actions', cell: drainButton},
     ],
   });

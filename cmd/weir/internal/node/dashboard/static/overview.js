@@ -13,16 +13,21 @@ import {
 } from './widgets.js';
 
 export function overview(params) {
-  const parts = [problems(), loadCharts(), streams(params), publisherTable({}), timeshiftTable(), vodTable()];
-  return {
+  const parts = [
+    problems(summary => view.title = summary || 'Overview'),
+    loadCharts(), streams(params), publisherTable({}), timeshiftTable(), vodTable(),
+  ];
+  const view = {
     title: 'Overview',
     content: [hiddenHeading('Overview'), parts.map(part => part.content)],
     refresh: node => Promise.all(parts.map(part => part.refresh(node))),
     close: () => parts.forEach(part => part.close?.()),
   };
+  return view;
 }
 
-function problems() {
+// problems lists the alerts. onSummary gets their number as a text, or '' if there are none.
+function problems(onSummary) {
   const few = 6, many = 500;
   let limit = few;
   const title = el('span.bad'), list = el('ul'), more = el('button.quiet', {type: 'button', onclick: toggle});
@@ -50,7 +55,7 @@ function problems() {
   async function refresh(node) {
     const [{items, total}, {empty}] = await Promise.all([get('alerts', {limit}), node]);
     const summary = total === 1 ? '1 problem' : `${formatCount(total)} problems`;
-    if (box.isConnected) document.title = `${total ? summary : 'Overview'} · Weir`;
+    onSummary(total ? summary : '');
     update(title, summary);
     update(more, limit === few ? 'Show more' : 'Show fewer');
     update(list, items.map(alert => el('li', subject(alert),

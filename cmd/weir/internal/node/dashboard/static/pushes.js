@@ -3,7 +3,7 @@
 import {at, get, request} from './api.js';
 import {listTable} from './table.js';
 import {badge, el, fill, formatBitrate} from './ui.js';
-import {actionButton, causeFirst, hiddenHeading, link, streamLink, toast} from './widgets.js';
+import {actionButton, causeFirst, editedFields, hiddenHeading, link, streamLink, toast} from './widgets.js';
 
 const tones = {sending: 'good', connecting: 'warn', failed: 'bad'};
 
@@ -69,14 +69,13 @@ function editor(old) {
   const checkbox = (name, label) =>
     el('label.row.full', el('input', {name, type: 'checkbox', checked: old[name]}), label);
 
-  async function save({id, path, url, ...switches}) {
+  async function save(form) {
+    const id = form.elements.id.value;
     if (isNew && (await get('pushes', {scope: 'node', limit: 10_000})).items.some(push => push.id === id)) {
       throw new Error(`There is already a push named ${id}.`);
     }
-    const body = {
-      path: path.trim(), url: url.trim() || undefined,
-      published_only: 'published_only' in switches, paused: 'paused' in switches,
-    };
+    const edited = editedFields(form), body = {...edited, id: undefined, url: edited.url || undefined};
+    if (isNew) body.path = form.elements.path.value.trim(); // the link to this form may have filled it in
     await request(isNew ? 'PUT' : 'PATCH', at('pushes', id), {body});
     toast('good', `Saved the push ${id}.`);
     location.hash = link('pushes');
@@ -84,7 +83,7 @@ function editor(old) {
 
   function onsubmit(event) {
     event.preventDefault();
-    save(Object.fromEntries(new FormData(event.target))).catch(({message}) => fill(error, message).hidden = false);
+    save(event.target).catch(({message}) => fill(error, message).hidden = false);
   }
 
   return el('form.panel.stack', {onsubmit},

@@ -1,6 +1,6 @@
 // The embed code of a stream, and its signed links and publishing keys.
 
-import {at, request} from './api.js';
+import {at, get, request} from './api.js';
 import {listTable} from './table.js';
 import {badge, copyButton, el, fill} from './ui.js';
 import {act, actionButton, formatTime, inlineForm, panel, textInput} from './widgets.js';
@@ -55,17 +55,38 @@ export const revoke = id => ({
 const select = (name, label, options) => el('select', {name, 'aria-label': label},
   Object.entries(options).map(([value, text]) => el('option', {value}, text)));
 
+// tokenRows shows the main URLs of a new token.
+function tokenRows({publish, token, urls}) {
+  if (publish) return [urls.rtmp && obsRows(urls.rtmp), urlRows(urls)];
+  const {player, hls, dash, file, rtsp} = urls;
+  if (Object.keys(urls).length) return urlRows({player, hls, dash: !player && dash, file, rtsp});
+  return [
+    copyRow('Token', token, 'token'),
+    el('dt.warn', 'No URL'), el('dd', 'This edge knows no playlist below this path. Add ?token= and the token to one.'),
+  ];
+}
+
 // tokenPanel issues, lists and revokes the tokens of a path.
 export function tokenPanel(path) {
   const issued = el('div', {role: 'status'});
+  let issuedID; // of the token that is on the screen
 
   async function create({kind, user, ttl}) {
     const token = await request('POST', 'tokens', {body: {path, user, for: ttl, publish: kind === 'key'}});
-    const {player, hls, rtsp, rtmp} = token.urls;
     fill(issued, panel(`New ${kindOf(token)} for ${user}`, el('span.muted', 'Copy it now. It is shown only once.'),
-      el('dl.facts.urls.body',
-        token.publish ? [rtmp && obsRows(rtmp), urlRows(token.urls)] : urlRows({player, hls, rtsp}))));
+      el('dl.facts.urls.body', tokenRows(token))));
     issued.hidden = false;
+    issuedID = token.id;
+  }
+
+  // refreshIssued removes the new token once it has expired, or any operator has revoked it.
+  async function refreshIssued() {
+    const id = issuedID;
+    if (!id) return;
+    const {items} = await get('tokens', {path, limit: 10_000});
+    if (id !== issuedID || items.some(t => t.id === id && !t.revoked)) return;
+    fill(issued).hidden = true;
+    issuedID = null;
   }
 
   const tokens = listTable({
@@ -90,6 +111,7 @@ export function tokenPanel(path) {
       {title: 'Actions', kind: 'actions', cell: t => !t.revoked && actionButton('Revoke', revoke(t.id))},
     ],
   });
+  tokens.content.append(el('.row.pager.muted', `A link or key for ${path} also opens every path below it.`));
   issued.hidden = true;
-  return {content: [tokens.content, issued], refresh: tokens.refresh};
+  return {content: [tokens.content, issued], refresh: () => Promise.all([tokens.refresh(), refreshIssued()])};
 }

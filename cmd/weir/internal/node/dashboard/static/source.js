@@ -1,9 +1,28 @@
 // The form that adds, tests, edits and removes a source.
 
-import {at, get, request} from './api.js';
+import {AccessError, at, get, request} from './api.js';
 import {cannotDecode, decodeFrame, trackFacts} from './media.js';
 import {el, fill, stateBadge} from './ui.js';
-import {act, link, panel, toast} from './widgets.js';
+import {confirmedBy, viewersOf} from './viewers.js';
+import {act, actionButton, countOf, editedFields, link, panel, toast, unfinished} from './widgets.js';
+
+// describeRemoval reports the viewers of a removed source, which the edge does not disconnect by itself.
+async function describeRemoval(path) {
+  const viewers = await viewersOf(path), {length} = viewers.items;
+  if (!length) return confirmedBy(viewers, `Removed ${path}.`);
+  return unfinished(`Removed ${path}, but it still has ${countOf(length, 'viewer')}.`,
+    actionButton('Disconnect them', {run: () => disconnectAll(path), done: () => describeRemoval(path)}));
+}
+
+// disconnectAll blocks the viewers only briefly, so that they can play a new source at the path.
+async function disconnectAll(path) {
+  for (const {id} of (await viewersOf(path)).items) {
+    // A viewer may have left meanwhile. describeRemoval counts those that remain.
+    await request('DELETE', at('viewers', id), {params: {for: '1s'}}).catch(error => {
+      if (error instanceof AccessError) throw error;
+    });
+  }
+}
 
 export function removeButton(path) {
   const run = async () => {
@@ -11,7 +30,7 @@ export function removeButton(path) {
     history.replaceState(null, '', link(''));
     dispatchEvent(new Event('hashchange')); // at once, so that the removed stream is not requested again
   };
-  const onclick = () => act({question: `Remove the source ${path}?`, run, done: `Removed ${path}.`});
+  const onclick = () => act({question: `Remove the source ${path}?`, run, done: () => describeRemoval(path)});
   return el('button.danger', {type: 'button', onclick}, 'Remove');
 }
 
@@ -36,10 +55,17 @@ function editor(old) {
   const result = el('.stack.body', {'aria-live': 'polite'},
     el('.screen', el('p', 'Test the source to see its codecs and a frame.')));
   const testButton = el('button', {type: 'button', onclick: () => attempt(test)}, 'Test');
-  const form = el('form.panel.stack', {onsubmit}, fields(old), error, el('.row',
+  const form = el('form.panel.stack', {onsubmit, oninput}, fields(old), error, el('.row',
     el('button.primary', 'Save'), testButton, el('a.button', {href: old.path ? link('stream', {path: old.path}) : '#/'},
       'Cancel'), el('.grow'), old.path && removeButton(old.path)));
   let isBusy = false;
+
+  // oninput keeps the password field from saying "unchanged" if the password would not be kept.
+  function oninput() {
+    if (!old.has_password) return;
+    const {url, username} = editedFields(form), isKept = !url || serverOf(url) === serverOf(old.server);
+    form.elements.password.placeholder = username === '' ? '' : isKept ? 'unchanged' : 'needed for the new server';
+  }
 
   function onsubmit(event) {
     event.preventDefault();
@@ -49,7 +75,7 @@ function editor(old) {
   async function attempt(action) {
     if (isBusy || !form.elements.url.reportValidity()) return;
     isBusy = error.hidden = true;
-    await action(sourceInput(form, old)).catch(({message}) => {
+    await action(sourceInput(form)).catch(({message}) => {
       fill(error, message.replace(/-source \/\S*: /g, '')).hidden = false; // the form has no flags
       error.scrollIntoView({block: 'nearest'});
     });
@@ -80,6 +106,9 @@ function editor(old) {
   return el('.columns', form, panel('Test', null, result));
 }
 
+// serverOf returns the scheme, host and port of a URL, for a hint. The edge decides whether it keeps a password.
+const serverOf = url => url.match(/^[^/]*\/\/[^/?#]*/)?.[0].toLowerCase().replace(/^(rtsp:.*):554$/, '$1');
+
 async function testResult(result) {
   if (result.state !== 'live') return [el('div', stateBadge(result)), el('p.notice.bad', result.last_error)];
   const {frame} = result, bytes = frame && Uint8Array.from(atob(frame.data), c => c.charCodeAt(0));
@@ -107,7 +136,7 @@ function fields(old) {
       field('Display name', input('name', {placeholder: 'Front door'})),
       field('URL', input('url', {required: isNew, placeholder: isNew ? 'rtsp://10.0.0.9/stream1' : old.server + '/…'}),
         isNew ? 'RTSP, RTMP, SRT, HTTP (HLS, MPEG-TS, Icecast), UDP or RTP.'
-          : `${keeps} A new URL needs the password again.`,
+          : `${keeps} Another host or port needs the password again.`,
         '.full'),
       field('User name', input('username')),
       field('Password', input('password', {
@@ -126,17 +155,14 @@ function fields(old) {
   ];
 }
 
-// sourceInput returns the API's request body. It has only what differs from the old source.
-function sourceInput(form, old) {
-  const values = Object.fromEntries(new FormData(form)), body = {always: 'always' in values};
-  const lines = text => text.split('\n').map(line => line.trim()).filter(Boolean);
-  for (const name of ['url', 'username', 'name', 'group', 'transport', 'logo', 'tvg_id']) {
-    if (values[name].trim() !== (old[name] ?? '')) body[name] = values[name].trim();
-  }
-  if (body.url && values.username && !/^\w+:\/\/[^/]*@/.test(body.url)) body.username = values.username.trim();
-  if (values.password) body.password = values.password;
-  else if (body.username === '') body.password = '';
-  if (lines(values.headers).length) body.headers = lines(values.headers);
-  if (lines(values.backups).length || 'dropBackups' in values) body.backups = lines(values.backups).map(url => ({url}));
+// sourceInput returns the API's request body. It has only the fields that were edited.
+function sourceInput(form) {
+  const {path, headers, backups, dropBackups, ...body} = editedFields(form);
+  const lines = (text = '') => text.split('\n').map(line => line.trim()).filter(Boolean);
+  if (body.url) body.keep_credentials = true;
+  else delete body.url;
+  if (body.username === '') body.password ??= '';
+  if (headers) body.headers = lines(headers);
+  if (backups || dropBackups) body.backups = lines(backups).map(url => ({url}));
   return body;
 }

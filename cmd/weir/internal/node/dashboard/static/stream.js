@@ -22,6 +22,7 @@ export function streamView(params) {
   const heading = el('.row', el('h1', streamName(key))), notices = el('.stack', {hidden: true});
   const details = el('dl.facts.body'), urls = el('dl.facts.urls.body'), screen = preview(key);
   const renditions = renditionTable();
+  const explanation = get('explain', {url: at('', key.path) + '/'}).catch(() => ({}));
   const tables = [
     tokenPanel(key.path),
     publisherTable({path: key.path}), pushTable({path: key.path}), srtTable(key.path),
@@ -44,8 +45,8 @@ export function streamView(params) {
       stream.warnings?.map(warning => el('p.notice.warn', warning)), alignmentNotices(stream));
     notices.hidden = !notices.hasChildNodes();
     update(details, trackFacts(stream.tracks), facts(describe(stream, source)));
-    update(urls, urlRows(stream.urls));
-    urls.parentNode.hidden = !urls.hasChildNodes();
+    update(urls, urlRows(stream.urls), credentialsRow(await explanation));
+    urls.parentNode.hidden = !Object.keys(stream.urls).length;
     renditions.show(stream);
     screen.show(stream, isIdle);
   }
@@ -62,6 +63,11 @@ export function streamView(params) {
     close: screen.stop,
   };
 }
+
+// credentialsRow warns that the playback URLs, which have no credentials, need some.
+const credentialsRow = ({credentials}) => credentials && [
+  el('dt.warn', 'Protected'), el('dd', 'Without credentials, such as those of a signed link, these URLs get 401.'),
+];
 
 // hasEnded reports whether a stream that is not running has left a recording.
 const hasEnded = ({kind, state, timeshift}) =>
@@ -97,6 +103,8 @@ function describe(stream, source) {
     ].filter(Boolean).join(', '),
     'Backups': source?.backups?.map(backup => backup.server).join(', '),
     'Input': stream.origin,
+    'Packager': stream.packager,
+    'Spares': stream.packager && (stream.spares?.join(', ') ?? 'none'),
     'State': !isLive && !hasEnded(stream) && `${stream.state} ${formatSince(stream.since)}`,
     'Uptime': isLive && formatDuration(stream.uptime_s),
     'Reconnects': isLive && formatCount(stream.reconnects),

@@ -1,10 +1,12 @@
-// The view of viewers and bans.
+// The view of viewers, bans and blocks.
 
-import {at, request} from './api.js';
+import {at, get, request} from './api.js';
 import {revoke} from './share.js';
 import {listTable} from './table.js';
 import {el, formatBytes} from './ui.js';
-import {act, actionButton, formatAge, formatTime, hiddenHeading, inlineForm, textInput} from './widgets.js';
+import {
+  act, actionButton, formatAge, formatTime, hiddenHeading, inlineForm, textInput, unfinished,
+} from './widgets.js';
 
 const ban = (address, hours = 24) => ({
   question: `Ban ${address} for ${hours} h, and disconnect its viewers?`, done: `Banned ${address}.`,
@@ -12,13 +14,66 @@ const ban = (address, hours = 24) => ({
 });
 
 const disconnect = viewer => ({
-  question: `Disconnect ${viewer.address} from ${viewer.path}?`, done: `Disconnected ${viewer.address}.`,
+  question: `Disconnect ${viewer.address} from ${viewer.path}?`,
   run: () => request('DELETE', at('viewers', viewer.id)),
+  done: `Disconnected ${viewer.address}, and blocked it from that stream for a minute.`,
 });
 
-// viewerTable lists the viewers that match the API's parameters.
-export const viewerTable = (params, options) => listTable({
-  title: 'Viewers', operation: 'viewers', params: {...params, publishers: 'false'}, key: viewer => viewer.id,
+const unban = address => ({
+  run: () => request('DELETE', at('bans', address)), done: () => describeAccess(address, `Unbanned ${address}.`),
+});
+
+const unblock = address => ({
+  run: () => request('DELETE', at('blocks', address)), done: () => describeAccess(address, `Unblocked ${address}.`),
+});
+
+// describeAccess reports a ban or block that still keeps an address out, or else returns the message for success.
+async function describeAccess(address, success) {
+  const [bans, blocks] = await Promise.all([get('bans', {address}), get('blocks', {address})]);
+  const [ban] = bans.items, [block] = blocks.items;
+  if (ban) {
+    return unfinished(`The ban of ${ban.address} still applies to ${address}.`,
+      actionButton(`Unban ${ban.address}`, unban(ban.address)));
+  }
+  if (block) {
+    return unfinished(`${block.address} is not banned, but still blocked from ${block.path} until ` +
+      `${formatTime(block.until)}, because it was disconnected.`, actionButton('Unblock', unblock(address)));
+  }
+  return confirmedBy(blocks, success);
+}
+
+// confirmedBy returns the message for success, unless a list lacks the items of some edges.
+export const confirmedBy = ({unreachable}, success) =>
+  unreachable ? unfinished(`${success} These edges have not confirmed it: ${unreachable.join(', ')}.`) : success;
+
+// escapePath returns the value of the viewer list's path parameter, which the edge decodes once more.
+const escapePath = path => path?.replaceAll('%', '%25');
+
+// viewersOf returns the list of one stream's viewers, on all edges.
+export async function viewersOf(path) {
+  const list = await get('viewers', {path: escapePath(path), publishers: 'false', limit: 10_000});
+  return {...list, items: list.items.filter(viewer => viewer.path === path)};
+}
+
+// toPrefix completes the start of an IPv4 address: 10.0.5. is 10.0.5.0/24.
+function toPrefix(text) {
+  if (!/^\d+(\.\d+){0,2}\.?$/.test(text)) return text;
+  const octets = text.split('.').filter(Boolean);
+  return `${[...octets, 0, 0, 0].slice(0, 4).join('.')}/${8 * octets.length}`;
+}
+
+// filterParams converts the filter form. A path selects a stream or a folder, and another text is searched for.
+function filterParams(values) {
+  const path = values.path.trim(), isWhole = path.startsWith('/');
+  return {
+    path: isWhole && escapePath(path), path_contains: !isWhole && path,
+    address: toPrefix(values.address.trim()), user_contains: values.user.trim(),
+  };
+}
+
+// viewerTable lists the viewers at or below a path, or all.
+export const viewerTable = ({path}, options) => listTable({
+  title: 'Viewers', operation: 'viewers', params: {path: escapePath(path), publishers: 'false'}, key: v => v.id,
   empty: 'No viewers.', ...options,
   columns: [
     {title: 'Address', cell: v => v.address},
@@ -38,11 +93,10 @@ export const viewerTable = (params, options) => listTable({
 export function viewersView(params) {
   const path = params.get('path');
   const viewers = viewerTable({path}, {
-    controls: inlineForm(values => viewers.filter(values),
+    controls: inlineForm(values => viewers.filter(filterParams(values)),
       textInput('path', 'Path or folder', {type: 'search', value: path}), textInput('address', 'Address or prefix'),
       textInput('user', 'User'), el('button', 'Filter')),
   });
-  const unban = ({address}) => ({run: () => request('DELETE', at('bans', address)), done: `Unbanned ${address}.`});
   const bans = listTable({
     title: 'Bans', operation: 'bans', key: b => b.address + b.manual, empty: 'No bans.',
     controls: inlineForm(({address, hours}) => act(ban(address.trim(), hours)),
@@ -54,12 +108,23 @@ export function viewersView(params) {
       {title: 'Address', cell: b => b.address},
       {title: 'Set by', cell: b => b.manual ? 'an operator' : 'admission control'},
       {title: 'Until', kind: 'wide', cell: b => formatTime(b.until)},
-      {title: 'Actions', kind: 'actions', cell: b => actionButton('Unban', unban(b))},
+      {title: 'Actions', kind: 'actions', cell: b => actionButton('Unban', unban(b.address))},
+    ],
+  });
+  const blocks = listTable({
+    title: 'Blocked after a disconnect', operation: 'blocks', key: b => `${b.address} ${b.path} ${b.user}`,
+    isOptional: true,
+    columns: [
+      {title: 'Address', cell: b => b.address},
+      {title: 'User', cell: b => b.user},
+      {title: 'Stream', isUnlabeled: true, cell: b => b.path},
+      {title: 'Until', kind: 'wide', cell: b => formatTime(b.until)},
+      {title: 'Actions', kind: 'actions', cell: b => actionButton('Unblock', unblock(b.address))},
     ],
   });
   return {
     title: 'Viewers',
-    content: [hiddenHeading('Viewers'), viewers.content, bans.content],
-    refresh: () => Promise.all([viewers.refresh(), bans.refresh()]),
+    content: [hiddenHeading('Viewers'), viewers.content, bans.content, blocks.content],
+    refresh: () => Promise.all([viewers.refresh(), bans.refresh(), blocks.refresh()]),
   };
 }

@@ -30,6 +30,7 @@ export const tile = (title, value, note) =>
   el('.panel.tile', el('h2', title), el('.value', value, note && [' ', el('small', note)]));
 
 export const formatCount = count => count.toLocaleString('en');
+export const countOf = (count, noun) => `${formatCount(count)} ${noun}${count === 1 ? '' : 's'}`;
 export const formatPercent = ratio => `${Number((100 * ratio).toFixed(1))} %`;
 export const formatAge = time => formatDuration((Date.now() - Date.parse(time)) / 1000);
 export const formatTime = time => new Date(time).toLocaleString('sv'); // as in ISO 8601
@@ -65,36 +66,75 @@ export const streamLink = ({path, query}) => el('a', {href: link('stream', {path
 
 let toastTimer;
 
-// toast reports the result of an action.
-export function toast(tone, text) {
-  const box = fill(document.getElementById('toast'), el(`p.notice.${tone}`, text));
+// toast reports the result of an action. With controls, it stays until the operator dismisses it.
+export function toast(tone, text, controls) {
+  const box = document.getElementById('toast');
+  const dismiss = el('button.quiet', {type: 'button', onclick: () => fill(box)}, 'Dismiss');
+  fill(box, el(`p.notice.row.${tone}`, el('span', text), controls && [controls, dismiss]));
   clearTimeout(toastTimer);
-  toastTimer = setTimeout(() => fill(box), tone === 'bad' ? 15_000 : 5000);
+  if (!controls) toastTimer = setTimeout(() => fill(box), tone === 'good' ? 5000 : 15_000);
 }
 
+// unfinished is the report on an action that has not had its full effect. The controls complete the job.
+export const unfinished = (text, controls) => ({tone: 'warn', text, controls});
+
 // act runs an action once the operator has confirmed the question, if there is one, and then refreshes the view. done
-// is the message for success, or a function that makes it from the result.
+// is the message for success, or a function of the result that returns it or an unfinished report, and may be async.
 export async function act({question, run, done}) {
   if (question && !confirm(question)) return;
-  try {
-    const result = await run();
-    toast('good', typeof done === 'function' ? done(result) : done);
-  } catch (error) {
-    toast('bad', error.message);
-  }
+  const {tone, text, controls} = await run()
+    .then(result => reportOn(result, done), error => ({tone: 'bad', text: error.message}));
+  toast(tone, text, controls);
   dispatchEvent(new Event('refresh'));
 }
 
-export const actionButton = (label, action) => el('button', {type: 'button', onclick: () => act(action)}, label);
-
-// inlineForm creates a row of controls. onSubmit gets their values by name.
-export function inlineForm(onSubmit, ...controls) {
-  function onsubmit(event) {
-    event.preventDefault();
-    onSubmit(Object.fromEntries(new FormData(event.target)));
+async function reportOn(result, done) {
+  try {
+    const report = typeof done === 'function' ? await done(result) : done;
+    return typeof report === 'string' ? {tone: 'good', text: report} : report;
+  } catch (error) {
+    return unfinished(`The edge has accepted the request, but its effect is unknown: ${error.message}`);
   }
-  return el('form.row', {onsubmit}, controls);
 }
+
+// isRepeatedClick is true for the second click of a double click, which must not repeat or undo the action.
+const isRepeatedClick = event => event.detail > 1;
+
+export const actionButton = (label, action) =>
+  el('button', {type: 'button', onclick: event => isRepeatedClick(event) || act(action)}, label);
+
+// inlineForm creates a row of controls. onSubmit gets their values by name, and is not called again until it is done.
+export function inlineForm(onSubmit, ...controls) {
+  let isBusy = false;
+  async function onsubmit(event) {
+    event.preventDefault();
+    if (isBusy) return;
+    isBusy = true;
+    try {
+      await onSubmit(Object.fromEntries(new FormData(event.target)));
+    } finally {
+      isBusy = false;
+    }
+  }
+  const onclick = event => event.target.closest('button') && isRepeatedClick(event) && event.preventDefault();
+  return el('form.row', {onsubmit, onclick}, controls);
+}
+
+// editedFields returns the values of the controls that differ from those that the form was created with. Saving only
+// these keeps what another operator has changed meanwhile.
+export function editedFields(form) {
+  const edited = {};
+  for (const control of form.querySelectorAll('[name]')) {
+    if (control.type === 'checkbox') {
+      if (control.checked !== control.defaultChecked) edited[control.name] = control.checked;
+    } else if (control.value !== initialValue(control)) {
+      edited[control.name] = control.type === 'password' ? control.value : control.value.trim();
+    }
+  }
+  return edited;
+}
+
+const initialValue = control => control.defaultValue ?? (control.querySelector('[selected]') ?? control[0]).value;
 
 // textInput creates an input whose label is also its placeholder.
 export const textInput = (name, label, attributes) => el('input', {

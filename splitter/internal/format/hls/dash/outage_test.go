@@ -1,0 +1,54 @@
+package dash
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/splitter/internal/format/hls"
+)
+
+// After an outage, a short window starts again, and a long one adds the hole to the next segment. The entries stay the
+// same while the window slides past it, and in the manifest of a muxer that has not listed them before.
+func TestOutageLeavesNoHole(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		window, outage time.Duration
+		restarts       bool
+	}{
+		"short window": {14 * time.Second, 3 * time.Second, true},
+		"short outage": {14 * time.Second, 1800 * time.Millisecond, false},
+		"long window":  {30 * time.Second, 3 * time.Second, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				f := newPipeline(t, &camera{})
+				f.muxer = hls.New(hls.Options{Window: c.window})
+				p := newPlayer(t, New(f.muxer, ""))
+				f.run(25 * 10)
+				f.muxer.Pause()
+				p.reload()
+				f.outage += c.outage
+				time.Sleep(c.outage)
+				f.run(25*2 + 3)
+				m := p.reload()
+				if restarts := seconds(t, m.Depth) == seconds(t, m.Delay); restarts != c.restarts {
+					t.Errorf("the depth is %s, and the delay %s", m.Depth, m.Delay)
+				}
+				for i := range 40 {
+					f.run(25)
+					if i%3 == 0 {
+						p.l = New(f.muxer, "")
+					}
+					m = p.reload()
+				}
+				if restarts := p.holes == 0; restarts != c.restarts {
+					t.Errorf("%d files start after their entries", p.holes)
+				}
+				if seconds(t, m.Depth) < c.window {
+					t.Errorf("the depth has stayed at %s", m.Depth)
+				}
+			})
+		})
+	}
+}

@@ -1,0 +1,45 @@
+package hls
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"weir/proxy"
+	"weir/proxy/proxytest"
+	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/live"
+	"weir/splitter/internal/live/livetest"
+)
+
+func TestSpareNeedsMemoryAndAPackagerThatGivesCopies(t *testing.T) {
+	f := func(name string, limit int64, isOlder, wantsSpare bool) {
+		synctest.Test(t, func(t *testing.T) {
+			e := &packagingEdge{isOlder: isOlder}
+			e.Upstream = proxytest.Env(t).Upstream
+			e.out, e.feeds = newRadio(t, nil, 0), livetest.NewRegistry(t, live.RegistryConfig{}, nil)
+			_, err := e.out.ensureBackend()
+			proxytest.Must(t, err)
+			o := newRadio(t, e, 0)
+			o.cfg.spares = &spareBudget{limit: limit}
+			playAll(0, 350, o, e.out)
+			p, err := o.enter(&proxy.Viewer{})
+			proxytest.Must(t, err)
+			playAll(350, 600, o, e.out)
+			textOf(t, o, "/"+hls.StandardPlaylist)
+			used := o.cfg.spares.used.Load()
+			if hasSpare := len(o.feed.Spares()) > 0; hasSpare != wantsSpare || hasSpare != (used > 0) {
+				t.Errorf("%s: the edge has a spare: %t, in %d bytes", name, hasSpare, used)
+			}
+			o.players.done(p)
+			<-time.After(time.Minute)
+			playAll(600, 602, o, e.out)
+			if used := o.cfg.spares.used.Load(); used != 0 || len(o.feed.Spares()) > 0 {
+				t.Errorf("%s: without viewers, a spare has %d bytes", name, used)
+			}
+		})
+	}
+	f("there is room", 1<<20, false, true)
+	f("there is none", 1<<10, false, false)
+	f("the packager is older", 1<<20, true, false)
+}
