@@ -2,10 +2,11 @@ package store
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
 	"sync"
 	"time"
+
+	"github.com/klauspost/compress/gzip"
 )
 
 // A gzipVariant is the compressed copy of an object, finished or in progress.
@@ -74,29 +75,19 @@ func (o *Object) buildGzip(ctx context.Context, p *gzipVariant) {
 	}
 }
 
-// These hold *gzip.Writer, of which each has 800 KiB of tables. Level 2 compresses a long playlist or MPD in half the
-// time of the default level, to 3 to 8% more bytes.
-var (
-	gzipWriters     = sync.Pool{New: func() any { return gzip.NewWriter(nil) }}
-	fastGzipWriters = sync.Pool{New: func() any {
-		z, _ := gzip.NewWriterLevel(nil, 2) // fails only for an invalid level
-		return z
-	}}
-)
-
-// minFastGzipSize is the size from which an object is compressed by fastGzipWriters.
-const minFastGzipSize = 64 << 10
+// gzipWriters holds *gzip.Writer, of which each has 800 KiB of tables. They compress a long manifest in a quarter of
+// the time of the standard library's default level. A playlist gets up to 4% longer, and an MPD up to a quarter.
+var gzipWriters = sync.Pool{New: func() any {
+	z, _ := gzip.NewWriterLevel(nil, gzip.BestSpeed) // fails only for an invalid level
+	return z
+}}
 
 // compress compresses the bytes of r into a new chunk. It returns nil on a read error, or if no chunk is available
 // without waiting.
 func (o *Object) compress(ctx context.Context, r *Reader) *Chunk {
 	var b bytes.Buffer
-	writers := &gzipWriters
-	if o.size() >= minFastGzipSize {
-		writers = &fastGzipWriters
-	}
-	z := writers.Get().(*gzip.Writer)
-	defer writers.Put(z)
+	z := gzipWriters.Get().(*gzip.Writer)
+	defer gzipWriters.Put(z)
 	z.Reset(&b)
 	if r.copyTo(ctx, z) != nil || z.Close() != nil || int64(b.Len()) > max(o.tiers.Slice, MinChunk) {
 		return nil

@@ -266,5 +266,6 @@ func (p pattern) matches(uri string) bool {
 	if !ok || !p.isNumbered {
 		return uri == p.before
 	}
-	return len(rest) > len(p.after) && strings.TrimLeft(rest, digits) == p.after
+	number, ok := strings.CutSuffix(rest, p.after)
+	return ok && number != "" && skipBack(number, true) == 0
 }

@@ -97,7 +97,7 @@ func DecodeUpTo(body []byte, coding string, limit int) (text []byte, ok bool) {
 	if !IsGzip(coding) {
 		return body, CanDecode(coding) && len(body) <= limit
 	}
-	text, err := gunzip(body, int64(limit)+1)
+	text, err := gunzip(body, int64(limit)+1, DecodedSize(body, coding))
 	return text, err == nil && len(text) <= limit
 }
 
@@ -111,12 +111,16 @@ func DecodedSize(body []byte, coding string) int64 {
 	return int64(binary.LittleEndian.Uint32(body[len(body)-sizeLength:]))
 }
 
-func gunzip(body []byte, limit int64) ([]byte, error) {
+// gunzip decodes up to limit bytes. It saves the copies of a growing buffer if the text has the expected size.
+func gunzip(body []byte, limit, expected int64) ([]byte, error) {
+	const maxRatio = 64 // a damaged trailer may claim any size
 	z, err := gzip.NewReader(bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	return io.ReadAll(io.LimitReader(z, limit))
+	text := bytes.NewBuffer(make([]byte, 0, min(expected, limit, maxRatio*int64(len(body)))+bytes.MinRead))
+	_, err = text.ReadFrom(io.LimitReader(z, limit))
+	return text.Bytes(), err
 }
 
 const (
@@ -129,7 +133,7 @@ const (
 func Sniff(head []byte) (kind playlist.Kind, isSure bool) {
 	text := head
 	if bytes.HasPrefix(head, []byte(gzipMagic)) {
-		text, _ = gunzip(head, SniffSize) // the input is truncated
+		text, _ = gunzip(head, SniffSize, SniffSize) // the input is truncated
 	}
 	kind, isSure = playlist.Sniff(text)
 	mayBeCut := !kind.IsManifest() && len(text) < playlist.HeadSize && bytes.IndexAny(text, firstBytes) == 0
