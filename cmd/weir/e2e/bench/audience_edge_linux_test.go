@@ -100,6 +100,9 @@ func (r audienceRow) startCache(f *httpFixture, name, binary string) *audienceEd
 	if r.isRelayed {
 		flags = append(flags, "-mode=passthrough")
 	}
+	if r.manifest != "" { // otherwise each refresh would include the fill of a segment, which nginx does not fetch
+		flags = append(flags, "-cache.prefetch=0")
+	}
 	playlist := unsignedPlaylist
 	if r.isSigned {
 		transport, format := "query", "%[1]s?token=%[2]s"
