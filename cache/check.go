@@ -333,7 +333,7 @@ func (k *originCheck) compareManifest(res *http.Response) {
 	}
 	k.response = nil
 	if c.live.Streams.Lookup(m.streamName()) == nil {
-		c.learnRenditions(m.key(), media.ParseWith(&c.streams.Parser, m.Path, m.Class, text))
+		c.learnRenditions(m.key(), media.Reader{Parser: &c.streams.Parser}.Parse(m.Path, m.Class, text))
 	}
 }
 

@@ -105,7 +105,8 @@ func (t *fillResponse) parsePlaylist(m *objectMetadata, cl media.FileClass) {
 	if !ok {
 		return
 	}
-	t.playlist = media.ParseWith(&t.c.streams.Parser, t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
+	reader := media.Reader{Parser: &t.c.streams.Parser, Previous: t.c.live.Streams.Lookup(m.streamName())}
+	t.playlist = reader.Parse(t.request.Name, cl, stripOwnHost(text, t.request.ViewerHost))
 	if t.playlist == nil {
 		return
 	}
@@ -234,13 +235,13 @@ func (v *viewerRequest) parseUncached(res *http.Response) (*media.PlaylistSummar
 	v.c.streams.Add(v.req.URL.Path, text)
 	text = stripOwnHost(text, v.req.Host)
 	name := keys.NameOf(v.req.URL.Path, v.req.URL.RawPath)
-	return media.ParseWith(&v.c.streams.Parser, name, media.Classify(v.req.URL.Path, res.Header), text), text
+	return media.Reader{Parser: &v.c.streams.Parser}.Parse(name, media.Classify(v.req.URL.Path, res.Header), text), text
 }
 
 // stripOwnHost removes the scheme and host from the absolute URIs in a playlist that point to site, the host under
 // which viewers reach this edge.
 func stripOwnHost(text []byte, site string) []byte {
-	if site == "" || !bytes.Contains(text, []byte("://"+site+"/")) {
+	if site == "" || !bytes.Contains(text, []byte("//"+site+"/")) { // a search that begins at a colon is slower
 		return text
 	}
 	for _, scheme := range []string{"http://", "https://"} {

@@ -55,18 +55,24 @@ type Clock struct {
 
 // Parse parses the playlist or MPD that was served for path. It returns nil if body is not one.
 func Parse(path string, c FileClass, body []byte) *PlaylistSummary {
-	return ParseWith(nil, path, c, body)
+	return Reader{}.Parse(path, c, body)
 }
 
-// ParseWith is Parse with a parser that may have read body already.
-func ParseWith(parser *playlist.Parser, path string, c FileClass, body []byte) *PlaylistSummary {
+// A Reader saves work that has been done already. Its fields may be nil, and never change a result.
+type Reader struct {
+	Parser   *playlist.Parser // may have read the same text
+	Previous *PlaylistSummary // an earlier version, with which the new one shares the paths of its segments
+}
+
+// Parse is like the function Parse.
+func (r Reader) Parse(path string, c FileClass, body []byte) *PlaylistSummary {
 	switch c {
 	case Multivariant, LivePlaylist, VODPlaylist:
-		if h, err := parser.ReadHLS(body); err == nil {
-			return fromHLS(path, h)
+		if h, err := r.Parser.ReadHLS(body); err == nil {
+			return fromHLS(path, h, r.Previous)
 		}
 	case LiveMPD, StaticMPD:
-		if d, err := parser.ReadMPD(body); err == nil {
+		if d, err := r.Parser.ReadMPD(body); err == nil {
 			m := fromMPD(path, d)
 			m.Chunked = bytes.Contains(body, []byte(`availabilityTimeComplete="false"`)) ||
 				bytes.Contains(body, []byte("availabilityTimeOffset="))
@@ -144,8 +150,8 @@ func stripHost(uri string) string {
 	return uri
 }
 
-// fromHLS summarizes an HLS playlist and resolves its URIs against path.
-func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
+// fromHLS summarizes an HLS playlist and resolves its URIs against path. previous may be nil.
+func fromHLS(path string, h *playlist.HLS, previous *PlaylistSummary) *PlaylistSummary {
 	r := &uriResolver{base: keys.BaseOf(path)}
 	if h.Multivariant {
 		m := &PlaylistSummary{Path: path, Class: Multivariant, Last: -1}
@@ -163,10 +169,10 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 	}
 	m.setEpochSigns(h)
 	m.Segments = slices.Grow(m.Segments, len(h.Segments))
-	for _, s := range h.Segments {
+	for i := range h.Segments {
 		var t keys.RequestTarget
-		if !s.Gap {
-			t = r.resolve(s.URI)
+		if s := &h.Segments[i]; !s.Gap {
+			t = r.resolveLike(s.URI, previous.segment(m.First+int64(i)))
 		}
 		m.Segments = append(m.Segments, t)
 	}
@@ -194,6 +200,14 @@ func fromHLS(path string, h *playlist.HLS) *PlaylistSummary {
 		known = s.Locks
 	}
 	return m
+}
+
+// segment returns the segment with a media sequence number, or the zero value. m may be nil.
+func (m *PlaylistSummary) segment(number int64) keys.RequestTarget {
+	if m == nil || number < m.First || number-m.First >= int64(len(m.Segments)) {
+		return keys.RequestTarget{}
+	}
+	return m.Segments[number-m.First]
 }
 
 // KeyURIs returns the URIs of EXT-X-KEY that are on the playlist's own host.
@@ -249,13 +263,21 @@ const maxResolved = 16 << 20
 // resolve returns the target for uri. It returns the zero RequestTarget if uri is on another host, contains a variable
 // that only the player can expand, or is a path that the edge would reject.
 func (r *uriResolver) resolve(uri string) keys.RequestTarget {
+	return r.resolveLike(uri, keys.RequestTarget{})
+}
+
+// resolveLike is resolve, but allocates nothing if uri has a plain file name and the result equals likely.
+func (r *uriResolver) resolveLike(uri string, likely keys.RequestTarget) keys.RequestTarget {
 	if uri == "" || r.size > maxResolved || strings.Contains(uri, "{$") {
 		return keys.RequestTarget{}
 	}
 	var t keys.RequestTarget
 	folder, file, query, isPlain := splitPlain(uri)
 	if isPlain && r.isKnownFolder(folder) {
-		t = keys.RequestTarget{Path: r.resolvedFolder + file, Query: query}
+		t = keys.RequestTarget{Path: likely.Path, Query: query}
+		if rest, ok := strings.CutPrefix(likely.Path, r.resolvedFolder); !ok || rest != file {
+			t.Path = r.resolvedFolder + file
+		}
 	} else {
 		t = r.resolveReference(uri)
 		if resolved, ok := strings.CutSuffix(t.Path, file); ok && isPlain {
@@ -266,6 +288,9 @@ func (r *uriResolver) resolve(uri string) keys.RequestTarget {
 		return keys.RequestTarget{}
 	}
 	r.size += len(t.Path) + len(t.Query)
+	if t == likely {
+		return likely
+	}
 	t.Query = strings.Clone(t.Query) // a substring would keep the whole playlist in memory
 	return t
 }

@@ -13,7 +13,7 @@ import (
 	"weir/proxy/traffic/manifest"
 )
 
-// Reusing the folder of the previous URI never changes a result.
+// Reusing the folder of the previous URI, or a path of the previous version, never changes a result.
 func FuzzResolveAfterNeighbor(f *testing.F) {
 	folders := []string{"", "c/", "../", "/", "//", "//h/", "a%2f/", "%61/", "a:b/", "a#/", "{$a}/", ";/"}
 	files := []string{"2.ts", "b.m3u8", "b", "..", "", "2?a=/b&c", "2?", "2?a b", "2#a", "2?#", "a:b"}
@@ -26,11 +26,34 @@ func FuzzResolveAfterNeighbor(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, base, previous, uri string) {
 		r, fresh := &uriResolver{base: keys.BaseOf(base)}, &uriResolver{base: keys.BaseOf(base)}
-		r.resolve(previous)
-		if got, want := r.resolve(uri), fresh.resolve(uri); got != want {
-			t.Errorf("in %q, %q after %q is %q, want %q", base, uri, previous, got, want)
+		want := fresh.resolve(uri)
+		for _, likely := range []keys.RequestTarget{r.resolve(previous), {}, want, {Path: want.Path, Query: "x"}} {
+			if got := r.resolveLike(uri, likely); got != want {
+				t.Errorf("in %q, %q after %q and like %q is %q, want %q", base, uri, previous, likely, got, want)
+			}
 		}
 	})
+}
+
+func TestNewVersionAllocatesOnlyForNewSegments(t *testing.T) {
+	version := func(first int) []byte {
+		text := fmt.Appendf(nil, "#EXTM3U\n#EXT-X-TARGETDURATION:2\n#EXT-X-MEDIA-SEQUENCE:%d\n", first)
+		for n := first; n < first+1000; n++ {
+			text = fmt.Appendf(text, "#EXTINF:2,\n%d.ts?token=a\n", n)
+		}
+		return text
+	}
+	reader, text := Reader{Previous: Parse("/a.m3u8", LivePlaylist, version(10))}, version(12)
+	var got *PlaylistSummary
+	if n := testing.AllocsPerRun(3, func() { got = reader.Parse("/a.m3u8", LivePlaylist, text) }); n > 100 {
+		t.Errorf("two new segments of 1,000 take %.0f allocations", n)
+	}
+	for _, first := range []int{0, 12, 2000} {
+		got = reader.Parse("/a.m3u8", LivePlaylist, version(first))
+		if !reflect.DeepEqual(got, Parse("/a.m3u8", LivePlaylist, version(first))) {
+			t.Errorf("the previous version changes the one that begins at %d", first)
+		}
+	}
 }
 
 // Two MPDs with the same text share one result of the parser, which their summaries leave as it is.
@@ -39,7 +62,7 @@ func TestSummariesLeaveSharedResult(t *testing.T) {
 		`<SegmentURL media="1.m4s"/></SegmentList></Representation></AdaptationSet></Period></MPD>`)
 	var p playlist.Parser
 	for _, path := range []string{"/a/m.mpd", "/b/m.mpd"} {
-		got, want := ParseWith(&p, path, StaticMPD, text), Parse(path, StaticMPD, text)
+		got, want := Reader{Parser: &p}.Parse(path, StaticMPD, text), Parse(path, StaticMPD, text)
 		if len(want.Tracks[0].Segments) != 1 || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s has %+v, want %+v", path, got.Tracks, want.Tracks)
 		}
@@ -107,7 +130,8 @@ func BenchmarkPlaylistVersion(b *testing.B) {
 				}
 				b.StartTimer()
 				index.Add(path, text)
-				tracker.Update(path, ParseWith(&index.Parser, path, LivePlaylist, text), timeOf(first))
+				reader := Reader{Parser: &index.Parser, Previous: tracker.Lookup(path)}
+				tracker.Update(path, reader.Parse(path, LivePlaylist, text), timeOf(first))
 			}
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N*segments), "ns/segment")
 		})

@@ -5,12 +5,13 @@ package manifest
 
 import (
 	"bytes"
-	"compress/gzip"
 	"encoding/binary"
 	"io"
 	"net/http"
 	"regexp"
 	"strings"
+
+	"github.com/klauspost/compress/gzip"
 
 	"weir/proxy/format/playlist"
 	"weir/proxy/protocol/forward"

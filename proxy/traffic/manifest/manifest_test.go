@@ -61,6 +61,14 @@ func TestDecodeHasOneLimit(t *testing.T) {
 	}
 }
 
+func TestDecodeDoesNotAllocateWhatTrailerClaims(t *testing.T) {
+	body := []byte(zip("#EXTM3U\n"))
+	copy(body[len(body)-4:], "\xff\xff\xff\x7f")
+	if text, ok := Decode(body, "gzip"); ok || cap(text) > 4<<10 {
+		t.Errorf("a damaged body of %d bytes takes %d, and is whole: %v", len(body), cap(text), ok)
+	}
+}
+
 func TestNameAndTypeDecideWhatIsRead(t *testing.T) {
 	for _, tt := range []struct {
 		path, kind             string
