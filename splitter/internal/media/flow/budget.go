@@ -14,27 +14,42 @@ type gopCacheBudget struct {
 	rings   atomic.Int64 // number of rings with a reservation
 	dropped atomic.Int64 // number of times that a ring had to drop its cache
 
-	idle, idleGOPs atomic.Int64 // the number of rings with a packetRing.idleGOP, and their sum
+	idle struct{ rings, gops, bytes atomic.Int64 } // the sum of all idleShares
+}
+
+// An idleShare is what a ring counts for if it had no receivers at its last keyframe. Any other has the zero value.
+type idleShare struct {
+	rings int64 // 1
+	gops  int64 // 1 once a GOP has ended
+	bytes int64 // of the last GOP
 }
 
 // maxIdleHistories is how many streams without viewers keep their usual history. It serves only a stream's first HLS
 // viewer, and takes most of its memory.
 const maxIdleHistories = 32
 
-// setIdleGOP records the bytes of the last GOP of r while it has no receivers, or else 0.
-func (b *gopCacheBudget) setIdleGOP(r *packetRing, size int64) {
+// setIdle replaces the share of r.
+func (b *gopCacheBudget) setIdle(r *packetRing, share idleShare) {
 	if b == nil {
 		return
 	}
-	b.idle.Add(min(size, 1) - min(r.idleGOP, 1))
-	b.idleGOPs.Add(size - r.idleGOP)
-	r.idleGOP = size
+	b.idle.rings.Add(share.rings - r.idle.rings)
+	b.idle.gops.Add(share.gops - r.idle.gops)
+	b.idle.bytes.Add(share.bytes - r.idle.bytes)
+	r.idle = share
 }
 
-func (b *gopCacheBudget) hasManyIdle() bool { return b != nil && b.idle.Load() > maxIdleHistories }
+func (b *gopCacheBudget) hasManyIdle() bool {
+	return b != nil && b.idle.rings.Load() > maxIdleHistories
+}
 
-// isCrowdedByIdle reports whether isCrowded would hold if the idle rings kept their usual three GOPs.
-func (b *gopCacheBudget) isCrowdedByIdle() bool { return b.max > 0 && 3*b.idleGOPs.Load() > b.max/8 }
+// isCrowdedByIdle reports whether isCrowded would hold if the idle rings kept their usual three GOPs. Those in their
+// first GOP count with the mean size. Streams that start together would otherwise allocate a history for one GOP, and
+// that memory stays resident for minutes.
+func (b *gopCacheBudget) isCrowdedByIdle() bool {
+	meanGOP := b.idle.bytes.Load() / max(b.idle.gops.Load(), 1)
+	return b.max > 0 && 3*meanGOP*b.idle.rings.Load() > b.max/8
+}
 
 // reserve records that ring r's GOP cache now takes size bytes, and reports whether the memory budget allows that.
 func (b *gopCacheBudget) reserve(r *packetRing, size int64) bool {

@@ -229,6 +229,9 @@ func TestHistoryOfIdleStreams(t *testing.T) {
 			for _, r := range rings {
 				cacheGOP(r, 10, now)
 			}
+			if n := len(rings[0].history); n > c.want {
+				t.Errorf("%+v: %d GOPs are kept while the streams start", c, n)
+			}
 		}
 		if r := rings[0]; len(r.history) != c.want || r.isHistoryShort.Load() != (c.want == 0) {
 			t.Errorf("%+v: %d GOPs are kept, short %t", c, len(r.history), r.isHistoryShort.Load())
@@ -236,8 +239,9 @@ func TestHistoryOfIdleStreams(t *testing.T) {
 		for _, r := range rings {
 			r.dropCache()
 		}
-		if n, size := budget.idle.Load(), budget.idleGOPs.Load(); n != 0 || size != 0 {
-			t.Errorf("%+v: %d streams with %d bytes still count as idle", c, n, size)
+		idle := &budget.idle
+		if left := (idleShare{idle.rings.Load(), idle.gops.Load(), idle.bytes.Load()}); left != (idleShare{}) {
+			t.Errorf("%+v: %+v still counts as idle", c, left)
 		}
 	}
 }

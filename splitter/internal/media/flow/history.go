@@ -36,6 +36,7 @@ type keyframePosition struct {
 // archiveGOP runs when a new GOP starts. It adds the finished GOP to the list of older GOPs, and trims that list to the
 // duration videoHistory or shortVideoHistory.
 func (r *packetRing) archiveGOP(now time.Time) {
+	r.budget.setIdle(r, r.currentIdleShare())
 	if r.gop.s == nil {
 		return
 	}
@@ -61,12 +62,18 @@ func (r *packetRing) archiveGOP(now time.Time) {
 // mayDelayFirstViewer reports, at the end of a GOP, whether r is one of many idle streams, and each GOP makes a
 // segment. It then keeps one GOP less, which delays its first HLS viewer by at most that.
 func (r *packetRing) mayDelayFirstViewer(now time.Time) bool {
-	var size int64
-	if r.hasReceivers != nil && !r.hasReceivers() {
-		size = r.writePosition().offset() - r.gopOffset
+	return r.idle.gops > 0 && r.budget.hasManyIdle() && now.Sub(r.gopTime) >= shortVideoHistory
+}
+
+// currentIdleShare returns the share of r at a keyframe.
+func (r *packetRing) currentIdleShare() idleShare {
+	switch {
+	case r.hasReceivers == nil || r.hasReceivers():
+		return idleShare{}
+	case r.gop.s == nil:
+		return idleShare{rings: 1}
 	}
-	r.budget.setIdleGOP(r, size)
-	return size > 0 && r.budget.hasManyIdle() && now.Sub(r.gopTime) >= shortVideoHistory
+	return idleShare{rings: 1, gops: 1, bytes: r.writePosition().offset() - r.gopOffset}
 }
 
 // HasShortHistory reports whether the flow keeps less than usual before its newest keyframe, to save memory.

@@ -49,7 +49,7 @@ type packetRing struct {
 
 	budget       *gopCacheBudget // may be nil; writer only, like the next three fields
 	reserved     int64           // bytes reserved in budget
-	idleGOP      int64           // bytes of the last GOP if it had no receivers at its end, or else 0
+	idle         idleShare       // counted in budget
 	hasReceivers func() bool     // nil counts as true
 }
 
@@ -137,7 +137,7 @@ func (r *packetRing) markKeyframe(c ringCursor, now time.Time) {
 func (r *packetRing) markStart(c ringCursor, now time.Time) {
 	if r.omitsHistory.Load() {
 		r.dropHistory()
-		r.budget.setIdleGOP(r, 0)
+		r.budget.setIdle(r, idleShare{})
 	} else {
 		r.archiveGOP(now)
 	}
@@ -153,7 +153,7 @@ func (r *packetRing) dropCache() {
 	r.key.Store(nil)
 	r.dropHistory()
 	r.budget.reserve(r, 0)
-	r.budget.setIdleGOP(r, 0)
+	r.budget.setIdle(r, idleShare{})
 }
 
 // publish makes all appended packets visible to readers.
