@@ -33,6 +33,10 @@ const (
 // phaseTimeout is the longest time in awaitingRequest, announced and failed, and the shortest in lingering.
 const phaseTimeout = time.Second
 
+// pauseDelay is the time without a new request after which a hand-over sends a postponed GOAWAY. Chromium sends its
+// requests in bursts, and fails without a retry those that have chosen a connection when its GOAWAY arrives.
+const pauseDelay = 75 * time.Millisecond
+
 // lingerTimeout is the shortest time from the end of the last stream to the end of TLS, at which Node drops the part of
 // a response that its program has not read. Most clients close the connection before.
 const lingerTimeout = 5 * time.Second
@@ -51,6 +55,7 @@ type conn struct {
 	timer     *time.Timer // ends the phase
 	timerDue  time.Time
 	idleSince time.Time // when the last stream closed
+	pauseDue  time.Time // when awaitPause gives up; zero before it is called
 
 	streams      map[uint32]*Stream // those that are open
 	unstarted    []*Stream          // open streams that wait for the handler of a closed one to return
@@ -106,7 +111,7 @@ func (c *conn) drain() {
 	}
 }
 
-// handOver is drain, except that the GOAWAY waits until the open streams have ended or a request joins them. The
+// handOver is drain, except that the GOAWAY waits until the open streams have ended or a request has joined them. The
 // HttpClient of Java 17 fails all open requests at any GOAWAY.
 func (c *conn) handOver() {
 	c.mu.Lock()
@@ -119,6 +124,15 @@ func (c *conn) handOver() {
 	} else {
 		c.announce()
 	}
+}
+
+// awaitPause sends the GOAWAY of a hand-over once the requests pause, and at the latest phaseTimeout after its first
+// call.
+func (c *conn) awaitPause() {
+	if c.pauseDue.IsZero() {
+		c.pauseDue = time.Now().Add(phaseTimeout)
+	}
+	c.setTimer(min(pauseDelay, time.Until(c.pauseDue)))
 }
 
 func (c *conn) announce() {
@@ -214,7 +228,7 @@ func (c *conn) expirePhase() (last phase) {
 	case serving:
 		c.expireIdle()
 	case awaitingStreams:
-		if len(c.streams) == 0 {
+		if len(c.streams) == 0 || !c.pauseDue.IsZero() {
 			c.announce()
 		}
 	case awaitingRequest:

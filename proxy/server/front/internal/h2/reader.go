@@ -220,8 +220,11 @@ func (r *reader) open(f *http2.MetaHeadersFrame) error {
 	r.streams[id] = s
 	r.unstarted = append(r.unstarted, s)
 	r.startHandlers()
-	if r.phase == awaitingRequest || (r.phase == awaitingStreams && len(r.streams) > 1) {
+	switch {
+	case r.phase == awaitingRequest:
 		r.announce()
+	case r.phase == awaitingStreams && len(r.streams) > 1 && !request.isFromJava():
+		r.awaitPause()
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/textproto"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -52,6 +53,13 @@ func parseRequest(f *http2.MetaHeadersFrame) (r Request, ok bool) {
 	}
 	lacksBody := f.StreamEnded() && r.length > 0
 	return r, !lacksBody && httpguts.ValidHeaderFieldName(r.Method)
+}
+
+// isFromJava reports whether r has the default User-Agent of Java's HttpClient; see conn.handOver.
+func (r *Request) isFromJava() bool {
+	return slices.ContainsFunc(r.Fields, func(f hpack.HeaderField) bool {
+		return f.Name == "user-agent" && strings.HasPrefix(f.Value, "Java-http-client/")
+	})
 }
 
 // readFields reads Host and Content-Length. It reports whether an HTTP/1.1 origin would understand the request in the

@@ -102,8 +102,8 @@ func (srv *Server) remove(c *conn) {
 // Drain sends GOAWAY on all connections, also on future ones. Each closes after its last response.
 func (srv *Server) Drain() { srv.endAll((*conn).drain) }
 
-// HandOver is Drain without a deadline to meet. A connection with open streams gets its GOAWAY with its next request,
-// or when they have ended. It must not follow Drain or Shutdown.
+// HandOver is Drain without a deadline to meet. A connection with open streams gets its GOAWAY after its next
+// request, or when they have ended. It must not follow Drain or Shutdown.
 func (srv *Server) HandOver() { srv.endAll((*conn).handOver) }
 
 func (srv *Server) endAll(end func(*conn)) {

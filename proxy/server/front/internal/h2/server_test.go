@@ -321,7 +321,31 @@ func TestHandOverPostponesGoAway(t *testing.T) {
 	finish := func(_ *testServer, c *client, download uint32) { c.WriteWindowUpdate(download, 10) }
 	f("until the end of the download", false, finish)
 	f("until the end of the first request", true, finish)
-	f("until the next request", false, func(_ *testServer, c *client, _ uint32) { c.wantBody(c.get("/10"), 10) })
+	request := func(c *client, userAgent string, pause time.Duration) (hasGoAway bool) {
+		c.wantBody(c.request("GET", "/10", true, "user-agent", userAgent), 10)
+		<-time.After(pause)
+		synctest.Wait()
+		return c.hasGoAway()
+	}
+	f("until a pause after the next requests", false, func(_ *testServer, c *client, _ uint32) {
+		for range 3 {
+			if request(c, "Chrome", pauseDelay-time.Millisecond) {
+				t.Error("GOAWAY within a burst of requests")
+			}
+		}
+		<-time.After(time.Millisecond)
+	})
+	f("for a second if the requests never pause", false, func(_ *testServer, c *client, _ uint32) {
+		for range 20 {
+			request(c, "HAProxy", phaseTimeout/20)
+		}
+	})
+	f("until the end of the download, whatever Java requests", false, func(s *testServer, c *client, download uint32) {
+		if request(c, "Java-http-client/17.0.15", time.Minute) {
+			t.Error("GOAWAY during the download")
+		}
+		finish(s, c, download)
+	})
 	f("until a drain", false, func(s *testServer, _ *client, _ uint32) { s.Drain() })
 }
 
