@@ -16,6 +16,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest"
@@ -303,6 +304,31 @@ func TestFramePacer(t *testing.T) {
 			t.Errorf("%+v: %.2f polls per frame, a mean delay of %v, and at most %v", c, polls, mean, longest)
 		}
 	}
+}
+
+// The backlog after a pause is read as it arrives. A stream that goes on at a usual frame rate is polled again.
+func TestStreamStaysQuietThroughBacklog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var p framePacer
+		isQuietAfter := func(silence time.Duration) bool {
+			<-time.After(silence)
+			p.endSilence()
+			p.endFrame(time.Now(), 0)
+			return p.isQuiet()
+		}
+		isQuietAfter(0)
+		for i, silence := range []time.Duration{2 * time.Second, 0, time.Millisecond, 40 * time.Millisecond} {
+			if !isQuietAfter(silence) {
+				t.Errorf("frame %d of the backlog starts the polls", i)
+			}
+		}
+		for range 2 {
+			isQuietAfter(40 * time.Millisecond)
+		}
+		if isQuietAfter(40 * time.Millisecond) {
+			t.Error("a stream of 25 frames per second is not polled")
+		}
+	})
 }
 
 func TestBatchThreshold(t *testing.T) {

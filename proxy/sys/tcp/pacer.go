@@ -19,7 +19,8 @@ type framePacer struct {
 	interval time.Duration // falls at once and rises slowly, since the timestamps of B-frames are out of order
 
 	endedAt  time.Time // of the last frame; zero once more input has been read
-	wasQuiet bool      // the silence before that input was at least quietInterval
+	wasQuiet bool      // that input has ended a silence of at least quietInterval, or came before burstEnd
+	burstEnd time.Time // quietInterval after the last such silence
 }
 
 const (
@@ -37,12 +38,18 @@ const (
 // isQuiet reports whether a frame has just ended in a stream that is silent between its frames.
 func (p *framePacer) isQuiet() bool { return p.wasQuiet && !p.endedAt.IsZero() }
 
-// endSilence records that input has been read.
+// endSilence records that input has been read. A stream stays quiet through a backlog that it sends after a pause: the
+// next poll would be due only after maxPollDelay.
 func (p *framePacer) endSilence() {
-	if !p.endedAt.IsZero() {
-		p.wasQuiet = time.Since(p.endedAt) >= quietInterval
-		p.endedAt = time.Time{}
+	if p.endedAt.IsZero() {
+		return
 	}
+	now := time.Now()
+	if now.Sub(p.endedAt) >= quietInterval {
+		p.burstEnd = now.Add(quietInterval)
+	}
+	p.wasQuiet = now.Before(p.burstEnd)
+	p.endedAt = time.Time{}
 }
 
 // endFrame records the end of a video frame with the given timestamp.
