@@ -341,6 +341,8 @@ func (h *fastPathResponse) done(n int64) {
 	}
 	if n == h.size {
 		h.cache.prefetchAfterRange(h.plan.o, h.meta, h.plan.contentRange)
+	} else if h.meta.Class == media.Segment { // a rewritten manifest may be shorter than its object
+		h.cache.metrics.aborted.inc()
 	}
 }
 

@@ -69,6 +69,21 @@ func TestFastPathServesSegmentFromDisk(t *testing.T) {
 	})
 }
 
+func TestFastPathCountsBrokenResponses(t *testing.T) {
+	inBubble(t, func(t bubble) {
+		const size = 200 << 10
+		r := cacheWithSegmentOnDisk(t, randomBytes(size))
+		for want, sent := range []int64{size, size - 1, 0} {
+			h := r.Hit(r.fileRequest())
+			h.Wait(t.Context())
+			h.Done(sent)
+			if got := r.metrics.aborted.Load(); int(got) != want {
+				t.Errorf("after a response of %d bytes, %d are broken, want %d", sent, got, want)
+			}
+		}
+	})
+}
+
 // A file that has gone is left to ServeHTTP, which fetches the segment again.
 func TestFastPathDefersLostFile(t *testing.T) {
 	inBubble(t, func(t bubble) {

@@ -375,7 +375,7 @@ func (c *fastPathConn) writeFile(header []byte, file *io.LimitedReader) (sent in
 	}
 	sent, err = c.conn.ReadFrom(file)
 	if err == nil && file.N > 0 {
-		err = io.ErrUnexpectedEOF
+		err = errShortFile
 	}
 	return int64(n) + sent, err
 }

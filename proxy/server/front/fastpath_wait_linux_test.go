@@ -4,11 +4,15 @@ package front
 
 import (
 	"context"
+	"io"
 	"net/http"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"weir/proxy"
+	"weir/proxy/monitor/outcome"
 	"weir/proxy/proxytest"
 )
 
@@ -73,5 +77,34 @@ func TestViewerThatLeavesAFillIsNotServed(t *testing.T) {
 	close(e.filled)
 	if n := <-e.sent; n != 0 {
 		t.Errorf("%d bytes count as sent", n)
+	}
+}
+
+// A shortFileHitter responds with a file that has lost its last byte.
+type shortFileHitter struct{ fakeHandler }
+
+func (shortFileHitter) Hit(*proxy.FastRequest) *proxy.FastResponse {
+	h := &proxy.FastResponse{Header: []byte("HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\n"), Done: func(int64) {}}
+	h.Wait = func(context.Context) { h.File = &io.LimitedReader{R: strings.NewReader("a"), N: 2} }
+	return h
+}
+
+func TestShortFileIsNotBlamedOnViewer(t *testing.T) {
+	var e shortFileHitter
+	var reason atomic.Value // of the last record
+	recorder := outcome.New(outcome.Config{Log: func(r *outcome.Record) { reason.Store(r.Reason) }})
+	e.http = func(http.ResponseWriter, *http.Request) {}
+	d := startFront(t, fakeHandler{}, func(c *Config) { c.Handler, c.Recorder = e, recorder })
+	c := d.sendHTTP(t, get)
+	for { // net/http takes requests until it has reported the connection idle
+		res, err := http.ReadResponse(c.br, nil)
+		proxytest.Must(t, err)
+		if _, err := io.ReadAll(res.Body); err != nil {
+			break
+		}
+		c.send(get)
+	}
+	if got := reason.Load(); got != outcome.Truncated {
+		t.Errorf("the reason is %q", got)
 	}
 }

@@ -47,10 +47,16 @@ func (f *Front) noteUntrustedProxy(x *exchange) {
 	}
 }
 
-// reasonOfWriteError returns why a response has ended early on the client's side.
+// errShortFile means that the file of a proxy.FastResponse has ended before its Content-Length.
+var errShortFile = errors.New("the file is shorter than the response")
+
+// reasonOfWriteError returns why a response could not be written to its end.
 func reasonOfWriteError(err error) proxy.Reason {
-	if errors.Is(err, os.ErrDeadlineExceeded) {
+	switch {
+	case errors.Is(err, os.ErrDeadlineExceeded):
 		return outcome.SlowClient
+	case errors.Is(err, errShortFile):
+		return outcome.Truncated
 	}
 	return outcome.Closed
 }
