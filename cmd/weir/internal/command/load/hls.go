@@ -71,7 +71,7 @@ func (p *hlsPlayer) follow(ctx context.Context, list *mediaPlaylist) error {
 func (p *hlsPlayer) selectVariant(
 	ctx context.Context, first response,
 ) (list *mediaPlaylist, audio *url.URL, err error) {
-	list, variant, err := readHLS(first)
+	list, variant, err := readHLS(p.parser, first)
 	if err != nil {
 		return nil, nil, p.countError(err)
 	}
@@ -91,7 +91,7 @@ func (p *hlsPlayer) reload(ctx context.Context, w fetchTarget) (list *mediaPlayl
 		if err != nil {
 			return err
 		}
-		list, _, err = readHLS(g)
+		list, _, err = readHLS(p.parser, g)
 		if err == nil && list == nil {
 			err = errors.New("a multivariant playlist lists another")
 		}
@@ -121,7 +121,10 @@ func (p *hlsPlayer) fetch(ctx context.Context, list *mediaPlaylist) (changed boo
 	end := list.end()
 	changed, p.end = end != p.end, end
 	for ; p.next < end; p.next++ {
-		s := &list.segments[p.next-list.first]
+		s, err := list.segment(p.next)
+		if err != nil {
+			return changed, p.countError(err)
+		}
 		if s.gap {
 			continue
 		}
@@ -195,6 +198,7 @@ func (p *hlsPlayer) finish() (over time.Time) {
 func (p *hlsPlayer) playAudio(ctx context.Context, list *url.URL) (stop func()) {
 	audio := &httpClient{
 		url: p.url, http: p.http, buf: make([]byte, ChunkSize), maxLatencies: p.maxLatencies, start: p.start,
+		parser: p.parser,
 	}
 	p.audio.Store(audio)
 	ctx, cancel := context.WithCancel(ctx)

@@ -11,12 +11,15 @@ import (
 // liveEdgeTargets is how many target durations before the end of a live playlist a player starts (RFC 8216 §6.3.3).
 const liveEdgeTargets = 3
 
-// A mediaPlaylist is a parsed HLS media playlist with resolved URLs.
+// A mediaPlaylist is a parsed HLS media playlist. The URI of a segment is resolved only when it is fetched, so that all
+// viewers can share the list.
 type mediaPlaylist struct {
 	first    uint64 // EXT-X-MEDIA-SEQUENCE
 	target   time.Duration
 	ended    bool // EXT-X-ENDLIST
-	segments []hlsSegment
+	segments []playlist.MediaSegment
+	base     *url.URL
+	inits    []fetchTarget
 
 	part      time.Duration // part target duration; 0 without parts or blocking reloads
 	parts     []hlsSegment
@@ -38,11 +41,22 @@ func (p *mediaPlaylist) start() uint64 {
 	}
 	var behind time.Duration
 	for i := len(p.segments) - 1; i >= 0; i-- {
-		if behind += p.segments[i].duration; behind >= liveEdgeTargets*p.target {
+		behind += p.segments[i].Length
+		if behind >= liveEdgeTargets*p.target {
 			return p.first + uint64(i)
 		}
 	}
 	return p.first
+}
+
+// segment returns the listed segment with a media sequence number.
+func (p *mediaPlaylist) segment(number uint64) (*hlsSegment, error) {
+	listed, r := &p.segments[number-p.first], uriResolver{base: p.base}
+	s := &hlsSegment{fetchTarget: r.resolve(listed.Range, "segment"), duration: listed.Length, gap: listed.Gap}
+	if listed.Init >= 0 {
+		s.init = p.inits[listed.Init]
+	}
+	return s, r.err
 }
 
 // reloadInterval returns the time between two playlist requests (RFC 8216 §6.3.4).
@@ -60,11 +74,11 @@ type variant struct {
 }
 
 // readHLS parses a playlist. It returns a media playlist, or the best variant of a multivariant playlist.
-func readHLS(g response) (list *mediaPlaylist, best *variant, err error) {
+func readHLS(parser *playlist.Parser, g response) (list *mediaPlaylist, best *variant, err error) {
 	if g.playlist == nil {
 		return nil, nil, errors.New("the response is no longer a playlist")
 	}
-	h, err := playlist.ReadHLS(g.playlist)
+	h, err := parser.ReadHLS(g.playlist)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -98,19 +112,13 @@ func bestVariant(base *url.URL, h *playlist.HLS) (*variant, error) {
 }
 
 func newMediaPlaylist(base *url.URL, h *playlist.HLS) (*mediaPlaylist, error) {
-	l := &mediaPlaylist{first: h.First(), target: max(h.Target, time.Second), ended: h.Ended}
+	l := &mediaPlaylist{first: h.First(), target: max(h.Target, time.Second), ended: h.Ended, base: base}
 	r := uriResolver{base: base}
 	inits := make([]fetchTarget, len(h.Inits))
 	for i, m := range h.Inits {
 		inits[i] = r.resolve(m, "init segment")
 	}
-	for _, s := range h.Segments {
-		next := hlsSegment{fetchTarget: r.resolve(s.Range, "segment"), duration: s.Length, gap: s.Gap}
-		if s.Init >= 0 {
-			next.init = inits[s.Init]
-		}
-		l.segments = append(l.segments, next)
-	}
+	l.segments, l.inits = h.Segments, inits
 	if h.Blocks && !l.ended && len(h.Parts) > 0 {
 		l.part, l.openParts = h.PartTarget, h.Open
 	}

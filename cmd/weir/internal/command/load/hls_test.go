@@ -288,7 +288,7 @@ func FuzzLoadHLS(f *testing.F) {
 	f.Add("#EXTM3U\n#EXT-X-STREAM-INF:BANDWIDTH=1\nlow.m3u8\n")
 	f.Fuzz(func(t *testing.T, body string) {
 		base := parseOptions(t, "http://h/x").url
-		list, variant, err := readHLS(response{url: base, playlist: []byte(body)})
+		list, variant, err := readHLS(nil, response{url: base, playlist: []byte(body)})
 		switch {
 		case err != nil:
 		case (list == nil) == (variant == nil):
@@ -300,13 +300,32 @@ func FuzzLoadHLS(f *testing.F) {
 			if n := list.start() - list.first; n > uint64(len(list.segments)) {
 				t.Errorf("start %d of %d", n, len(list.segments))
 			}
-			for _, s := range list.segments {
-				if s.duration < 0 || s.duration > playlist.MaxDuration || s.url == nil {
+			for n := list.first; n < list.end(); n++ {
+				s, err := list.segment(n)
+				if s.duration < 0 || s.duration > playlist.MaxDuration || (s.url == nil && err == nil) {
 					t.Errorf("segment %+v", s)
 				}
 			}
 		}
 	})
+}
+
+func TestViewersShareLongPlaylist(t *testing.T) {
+	options := parseOptions(t, "http://h/a.m3u8")
+	text := []byte("#EXTM3U\n#EXT-X-TARGETDURATION:2\n" + strings.Repeat("#EXTINF:2,\n1.ts\n", 5000))
+	allocations := testing.AllocsPerRun(3, func() {
+		c := options.newClient(0).(*httpClient)
+		list, _, err := readHLS(c.parser, response{url: options.url, playlist: text})
+		if err != nil || list.end() != 5000 {
+			t.Fatalf("%+v, %v", list, err)
+		}
+		if first, _ := options.parser.ReadHLS(text); &list.segments[0] != &first.Segments[0] {
+			t.Error("the viewer has a list of its own")
+		}
+	})
+	if allocations > 100 {
+		t.Errorf("a viewer takes %.0f allocations", allocations)
+	}
 }
 
 var _ http.RoundTripper = (*fakeSite)(nil)

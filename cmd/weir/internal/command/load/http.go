@@ -1,7 +1,6 @@
 package load
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -37,6 +36,7 @@ const (
 type httpClient struct {
 	url          *url.URL
 	http         *http.Client
+	parser       *playlist.Parser // shared by all viewers
 	buf          []byte
 	maxLatencies int // this viewer's share of maxLatencySamples
 	start        time.Time
@@ -237,13 +237,12 @@ func (t *fetchTarget) check(res *http.Response) error {
 
 // readPlaylist reads a playlist of at most playlist.MaxSize bytes.
 func (c *httpClient) readPlaylist(body io.Reader) ([]byte, error) {
-	var b bytes.Buffer
-	n, err := b.ReadFrom(io.LimitReader(body, playlist.MaxSize+1))
-	c.bytes.Add(uint64(n))
-	if err == nil && n > playlist.MaxSize {
+	text, err := io.ReadAll(io.LimitReader(body, playlist.MaxSize+1))
+	c.bytes.Add(uint64(len(text)))
+	if err == nil && len(text) > playlist.MaxSize {
 		err = fmt.Errorf("playlist too large: over %d bytes", playlist.MaxSize)
 	}
-	return b.Bytes(), err
+	return text, err
 }
 
 // discard reads and counts a media body.

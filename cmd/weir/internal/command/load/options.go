@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"weir/proxy/format/playlist"
 	"weir/proxy/protocol/rtspclient"
 )
 
@@ -29,6 +30,7 @@ type Options struct {
 	Length          time.Duration
 	arrivalInterval time.Duration
 	insecure        bool
+	parser          playlist.Parser // of all HLS viewers
 }
 
 // Flags declares the flags of a load test in fs.
@@ -133,5 +135,7 @@ func (options *Options) newClient(n int) client {
 	if options.isWHEP() {
 		return newWHEPClient(options.url.String(), options.transport, tlsConfig)
 	}
-	return newHTTPClient(options.url, tlsConfig, maxLatencySamples/options.viewers)
+	c := newHTTPClient(options.url, tlsConfig, maxLatencySamples/options.viewers)
+	c.parser = &options.parser
+	return c
 }
