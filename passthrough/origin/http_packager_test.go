@@ -362,6 +362,28 @@ func TestSegmentNeverComesFromAnotherPackager(t *testing.T) {
 	}
 }
 
+// An ejected replica has sent the playlist, so the hung one is still the first candidate for the segment. Asking for
+// its playlist must not postpone the hedge.
+func TestHungReplicaDelaysSegmentOnlyOnce(t *testing.T) {
+	withFeed(t, 0, func(f *feed) {
+		b, p := f.newEdge(), f.newPlayer("/tv/i.m3u8", 0)
+		play(b, 2, p)
+		other := strings.Trim("ab", p.origins)
+		f.change(other, func(p *feedPackager) { p.isDown = true })
+		for i := range 50 {
+			f.get(b, 0, fmt.Sprintf("/other%d/i.m3u8", i))
+		}
+		f.change(other, func(p *feedPackager) { p.isDown = false })
+		f.change(p.origins, func(p *feedPackager) { p.delay = 30 * time.Second })
+		for _, url := range []string{p.url, "/tv/1001.ts"} {
+			began := time.Now()
+			if status, _ := f.get(b, 0, url); status != http.StatusOK || time.Since(began) > 1100*time.Millisecond {
+				t.Errorf("%s: %d after %v", url, status, time.Since(began))
+			}
+		}
+	})
+}
+
 func TestOnlyViewersOfTheFailedPackagerAreRenumbered(t *testing.T) {
 	withFeed(t, -300, func(f *feed) {
 		b := f.newEdge()

@@ -213,9 +213,13 @@ func (rr *retryableRequest) errors() []error {
 // attempt sends the request to o. It may be called concurrently.
 func (rr *retryableRequest) attempt(ctx context.Context, o *origin, w httpclient.Limits) (a httpAttempt) {
 	a.o = o
+	began := time.Now()
 	if !rr.mayServeSegment(ctx, o) {
 		a.res = notFound(rr.req)
 		return a
+	}
+	if w.OnExpiry != nil { // a wait for the origin's playlist must not postpone the hedge
+		w.Soft = max(w.Soft-time.Since(began), time.Nanosecond)
 	}
 	a.err = rr.send(ctx, &a, w)
 	if a.err == nil && rr.stream.HasRegistered(a.manifest) {
