@@ -4,11 +4,13 @@ package cache
 
 import (
 	"bytes"
+	"compress/gzip"
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/pem"
 	"fmt"
 	"hash/crc32"
+	"io"
 	"maps"
 	"math/rand/v2"
 	"net/http"
@@ -81,13 +83,18 @@ func compareHits(t *testing.T, s *hitSite) {
 	random, statuses := rand.New(rand.NewPCG(1, 2)), map[int]int{}
 	for range 900 {
 		method, target, headers := s.draw(random)
-		want := oracle.do(t.Context(), method, target, headers...)
-		statuses[want.status]++
+		released := oracle.do(t.Context(), method, target, headers...)
+		statuses[released.status]++
+		want, encoded := summarize(released.decoded()), map[string]bool{}
 		for name, e := range edges {
-			got := e.do(t.Context(), method, target, headers...).forLowerTier()
-			if summarize(got) != summarize(want) {
-				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, summarize(got), summarize(want))
+			res := e.do(t.Context(), method, target, headers...).forLowerTier()
+			if got := summarize(res.decoded()); got != want {
+				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, got, want)
 			}
+			encoded[summarize(res)] = true
+		}
+		if len(encoded) > 1 {
+			t.Fatalf("%s %s %q is compressed differently: %v", method, target, headers, encoded)
 		}
 	}
 	for _, status := range []int{200, 206, 304, 401} {
@@ -178,6 +185,24 @@ func (a response) forLowerTier() response {
 		a.header["Cache-Control"] = shared
 		delete(a.header, "Weir-Cache-Control")
 	}
+	return a
+}
+
+// decoded returns the response with the text of a compressed body, whose bytes depend on the release's compressor.
+func (a response) decoded() response {
+	if a.err != nil || a.header.Get("Content-Encoding") != "gzip" {
+		return a
+	}
+	a.header = a.header.Clone()
+	a.header.Del("Content-Length")
+	if len(a.body) == 0 {
+		return a
+	}
+	z, err := gzip.NewReader(bytes.NewReader(a.body))
+	if err == nil {
+		a.body, err = io.ReadAll(z)
+	}
+	a.err = err
 	return a
 }
 
