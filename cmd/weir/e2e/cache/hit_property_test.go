@@ -80,22 +80,28 @@ func compareHits(t *testing.T, s *hitSite) {
 	} {
 		edges[way.name] = s.startEdge(way)
 	}
-	random, statuses := rand.New(rand.NewPCG(1, 2)), map[int]int{}
+	var plain, compressible []hitRequest
+	random := rand.New(rand.NewPCG(1, 2))
 	for range 900 {
 		method, target, headers := s.draw(random)
-		released := oracle.do(t.Context(), method, target, headers...)
-		statuses[released.status]++
-		want, encoded := summarize(released.decoded()), map[string]bool{}
-		for name, e := range edges {
-			res := e.do(t.Context(), method, target, headers...).forLowerTier()
-			if got := summarize(res.decoded()); got != want {
-				t.Fatalf("%s %s %q\n%s: %s\nrelease: %s", method, target, headers, name, got, want)
-			}
-			encoded[summarize(res)] = true
+		if strings.Contains(strings.Join(headers, " "), "gzip") {
+			compressible = append(compressible, hitRequest{method, target, headers})
+		} else {
+			plain = append(plain, hitRequest{method, target, headers})
 		}
-		if len(encoded) > 1 {
-			t.Fatalf("%s %s %q is compressed differently: %v", method, target, headers, encoded)
-		}
+	}
+	// The length of a compressed body depends on the release's compressor, so only plain ones count the same bytes.
+	statuses := map[int]int{}
+	for _, request := range plain {
+		statuses[request.compare(t, oracle, edges)]++
+	}
+	wantCounter(t, "ram_bytes", oracle, edges)
+	for _, request := range compressible {
+		statuses[request.compare(t, oracle, edges)]++
+	}
+	wantCounter(t, "ram_bytes", edges["net/http"], edges)
+	for _, counter := range []string{"hits", "misses", "passed"} {
+		wantCounter(t, counter, oracle, edges)
 	}
 	for _, status := range []int{200, 206, 304, 401} {
 		if statuses[status] == 0 {
@@ -106,14 +112,41 @@ func compareHits(t *testing.T, s *hitSite) {
 		if n := e.fastPathResponses(t); (n >= 100) == strings.HasSuffix(name, "net/http") {
 			t.Errorf("%s: %v responses on the fast path", name, n)
 		}
-		for _, counter := range []string{"hits", "misses", "passed", "ram_bytes", "origin_requests"} {
-			proxytest.WaitFor(t, name+" counts the same "+counter, func() bool {
-				if counter == "origin_requests" { // release 10 makes no checks
-					return e.fills(t) == edges["net/http"].fills(t)
-				}
-				return e.cacheCounter(t, counter) == oracle.cacheCounter(t, counter)
-			})
+		proxytest.WaitFor(t, name+" counts the same origin_requests", func() bool {
+			return e.fills(t) == edges["net/http"].fills(t) // release 10 makes no checks
+		})
+	}
+}
+
+type hitRequest struct {
+	method, target string
+	headers        []string
+}
+
+// compare sends the request to the oracle and to each edge, and returns the status that all of them have answered.
+func (r hitRequest) compare(t *testing.T, oracle *cacheEdge, edges map[string]*cacheEdge) int {
+	released := oracle.do(t.Context(), r.method, r.target, r.headers...)
+	want, encoded := summarize(released.decoded()), map[string]bool{}
+	for name, e := range edges {
+		res := e.do(t.Context(), r.method, r.target, r.headers...).forLowerTier()
+		if got := summarize(res.decoded()); got != want {
+			t.Fatalf("%q\n%s: %s\nrelease: %s", r, name, got, want)
 		}
+		encoded[summarize(res)] = true
+	}
+	if len(encoded) > 1 {
+		t.Fatalf("%q is compressed differently: %v", r, encoded)
+	}
+	return released.status
+}
+
+// wantCounter waits until a counter of the cache is the same at each edge as at the reference.
+func wantCounter(t *testing.T, counter string, reference *cacheEdge, edges map[string]*cacheEdge) {
+	t.Helper()
+	for name, e := range edges {
+		proxytest.WaitFor(t, name+" counts the same "+counter, func() bool {
+			return e.cacheCounter(t, counter) == reference.cacheCounter(t, counter)
+		})
 	}
 }
 
