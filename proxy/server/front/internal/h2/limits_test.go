@@ -64,6 +64,9 @@ func (s *trial) play() {
 	}
 }
 
+// maxOtherGoroutines allows for those of the connections, and for workers that are between two requests.
+const maxOtherGoroutines = 74
+
 // check checks that the viewer plays on, and that memory and goroutines are bounded.
 func (s *trial) check() {
 	s.t.Helper()
@@ -71,7 +74,7 @@ func (s *trial) check() {
 	if grown := liveHeap() - s.heap; grown > maxHeapGrowth {
 		s.t.Errorf("the heap has grown by %d bytes", grown)
 	}
-	if grown := runtime.NumGoroutine() - s.goroutines; grown > maxStreams+maxIdleWorkers+10 {
+	if grown := runtime.NumGoroutine() - s.goroutines; grown > maxStreams+maxOtherGoroutines {
 		s.t.Errorf("%d more goroutines", grown)
 	}
 }
@@ -535,12 +538,18 @@ func TestSendQueueIsBounded(t *testing.T) {
 
 func TestIdleWorkersAreBounded(t *testing.T) {
 	runTrial(t, "", func(t *testing.T, s *trial) {
-		c := s.dial(Config{}).greet(0)
-		for range maxStreams {
-			c.get("/wait")
+		var clients []*client
+		for range maxIdleWorkers/maxStreams + 1 {
+			c := s.dial(Config{}).greet(0)
+			for range maxStreams {
+				c.get("/wait")
+			}
+			clients = append(clients, c)
 		}
-		s.awaitRunning(maxStreams)
-		c.conn.Close()
+		s.awaitRunning(int64(len(clients)) * maxStreams)
+		for _, c := range clients {
+			c.conn.Close()
+		}
 		proxytest.WaitFor(t, "the workers exit", func() bool {
 			return runtime.NumGoroutine() <= s.goroutines+maxIdleWorkers
 		})

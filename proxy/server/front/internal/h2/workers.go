@@ -2,8 +2,9 @@ package h2
 
 import "sync"
 
-// maxIdleWorkers bounds the goroutines that wait for a request.
-const maxIdleWorkers = 64
+// maxIdleWorkers bounds the goroutines that wait for a request. Each LL-HLS part ends the blocked requests of all its
+// viewers at once, and their next ones follow. With 64, growing the stacks of new workers took 1.7% of the CPU time.
+const maxIdleWorkers = 256
 
 // A workerPool runs handlers on goroutines that it reuses. Their stacks have grown already, and the one that has run
 // last is still in the CPU's caches.
