@@ -94,6 +94,7 @@ func (c *Client) handleFrame(channel byte, pkt []byte) {
 	}
 	t := c.tracks[(r-1)/2]
 	if r%2 == 1 {
+		c.conn.input.NoteMedia()
 		if rtp.Valid(pkt) && rtp.Marker(pkt) && t.isVideo {
 			c.conn.input.EndFrame(rtp.Duration(int64(rtp.Timestamp(pkt)), 90000))
 		}

@@ -256,11 +256,14 @@ func (r *BatchReader) tryRead(b []byte) (int, error) {
 	if r.counter != nil {
 		r.counter.Received(r.n)
 	}
-	r.pace.endSilence()
 	return r.n, nil
 }
 
-// EndFrame records that the end of a video frame with the given DTS or PTS has been read.
+// NoteMedia records that audio or video has been read. Other input, such as RTCP, does not end the silence between two
+// frames.
+func (r *BatchReader) NoteMedia() { r.pace.endSilence() }
+
+// EndFrame records that the end of a video frame with the given DTS or PTS has been read. It follows NoteMedia.
 func (r *BatchReader) EndFrame(timestamp time.Duration) {
 	if r.state != unbatched {
 		r.pace.endFrame(time.Now(), timestamp)

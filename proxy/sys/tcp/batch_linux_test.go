@@ -35,6 +35,9 @@ type lineStream struct {
 // lateFrame is a video frame after which the next input counts as late.
 const lateFrame = "frame\n"
 
+// senderReport is a message without media.
+const senderReport = "report\n"
+
 func (s *lineStream) Read(b []byte) (int, error) { return s.client.Read(b) }
 func (s *lineStream) TCP() *net.TCPConn          { return s.client }
 func (s *lineStream) Received(n int)             { s.received.Add(int64(n)) }
@@ -48,6 +51,9 @@ func (s *lineStream) HandleMessage() error {
 	s.reader.pace.due = time.Time{}
 	if line == "next frame in an hour\n" {
 		s.reader.pace.due = time.Now().Add(time.Hour)
+	}
+	if line != senderReport {
+		s.reader.NoteMedia()
 	}
 	if line == lateFrame {
 		s.reader.EndFrame(0)
@@ -164,7 +170,7 @@ func (s *lineStream) lowWater(t *testing.T) (bytes int) {
 	return bytes
 }
 
-// A stream that is silent between its frames needs no polls, until it sends something else, such as audio.
+// A stream that is silent between its frames needs no polls, until it sends other media, such as audio.
 func TestQuietStreamIsNotPolled(t *testing.T) {
 	b := new(readBatcher)
 	b.setThreshold(1)
@@ -178,10 +184,12 @@ func TestQuietStreamIsNotPolled(t *testing.T) {
 		s.makeQuiet(t)
 		proxytest.WaitFor(t, "polling stops", func() bool { return !isPolling() })
 		for range 100 { // the next may arrive before the reader waits
-			s.send(lateFrame)
-			<-s.lines
-			if isPolling() {
-				t.Fatal("a frame has started the polls")
+			for _, message := range []string{senderReport, lateFrame} {
+				s.send(message)
+				<-s.lines
+				if isPolling() {
+					t.Fatalf("%q has started the polls", message)
+				}
 			}
 		}
 		s.send(other[:2])

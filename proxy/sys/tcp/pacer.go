@@ -18,8 +18,8 @@ type framePacer struct {
 	lastTime time.Duration // the timestamp of the last frame
 	interval time.Duration // falls at once and rises slowly, since the timestamps of B-frames are out of order
 
-	endedAt  time.Time // of the last frame; zero once more input has been read
-	wasQuiet bool      // that input has ended a silence of at least quietInterval, or came before burstEnd
+	endedAt  time.Time // of the last frame; zero once more media has been read
+	wasQuiet bool      // that media has ended a silence of at least quietInterval, or came before burstEnd
 	burstEnd time.Time // quietInterval after the last such silence
 }
 
@@ -38,7 +38,7 @@ const (
 // isQuiet reports whether a frame has just ended in a stream that is silent between its frames.
 func (p *framePacer) isQuiet() bool { return p.wasQuiet && !p.endedAt.IsZero() }
 
-// endSilence records that input has been read. A stream stays quiet through a backlog that it sends after a pause: the
+// endSilence records that media has been read. A stream stays quiet through a backlog that it sends after a pause: the
 // next poll would be due only after maxPollDelay.
 func (p *framePacer) endSilence() {
 	if p.endedAt.IsZero() {

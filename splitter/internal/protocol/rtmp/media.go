@@ -54,7 +54,10 @@ func (r *mediaReader) ReadTag() (m message, err error) {
 		return m, err
 	}
 	switch m.Type {
+	case flv.Audio:
+		r.conn.socket.NoteMedia()
 	case flv.Video:
+		r.conn.socket.NoteMedia()
 		r.conn.socket.EndFrame(time.Duration(m.Time) * time.Millisecond)
 	case typeCommand:
 		err = r.onCommand(parseCommand(m.Body))
