@@ -20,6 +20,9 @@ const (
 	batchLowWater = 96 << 10
 	// batchBuffer is the size of the buffers for batched reads, in bytes.
 	batchBuffer = 64 << 10
+	// maxFrameWakeups is how often one frame of a quiet stream may wake its reader. GStreamer writes the SPS, the PPS
+	// and the rest of a keyframe separately, and a round of polls for the rest costs more than those wake-ups.
+	maxFrameWakeups = 3
 )
 
 // batchBuffers lets all connections share a few buffers, which stay in the CPU's cache.
@@ -145,15 +148,21 @@ func (r *BatchReader) poll() {
 	r.batcher.add(r, r.pace.due)
 }
 
-// awaitFrames handles each frame of a quiet stream as it arrives. It returns the reader to the batcher when the socket
-// is empty within a frame, or when the stream is no longer quiet.
+// awaitFrames handles each frame of a quiet stream as it arrives. It returns the reader to the batcher when a frame
+// trickles in, or when the stream is no longer quiet.
 func (r *BatchReader) awaitFrames() {
 	r.setLowWater(1)
-	for r.pace.isQuiet() {
+	for wakeups := 0; r.pace.wasQuiet && wakeups < maxFrameWakeups; {
 		r.awaitInput()
 		if !r.handleBatch() {
 			return
 		}
+		if r.pace.isQuiet() {
+			wakeups = 0
+			continue
+		}
+		wakeups++
+		r.acknowledge()
 	}
 	r.setLowWater(batchLowWater)
 	r.batcher.add(r, r.pace.due)

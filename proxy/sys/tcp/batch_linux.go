@@ -47,9 +47,19 @@ func isReadable(fd uintptr) bool {
 	return errno != syscall.EAGAIN
 }
 
-// setLowWater sets SO_RCVLOWAT. It fails only on a closed connection, which the next read reports.
+// setLowWater sets SO_RCVLOWAT.
 func (r *BatchReader) setLowWater(bytes int) {
+	r.setOption(unix.SOL_SOCKET, unix.SO_RCVLOWAT, int32(bytes))
+}
+
+// acknowledge sends a delayed ACK now. Under Nagle's algorithm, the rest of a frame would wait 40 ms for it.
+func (r *BatchReader) acknowledge() { r.setOption(unix.IPPROTO_TCP, unix.TCP_QUICKACK, 1) }
+
+// setOption fails only on a closed connection, which the next read reports. The call cannot block, so it is a raw one,
+// like the reads.
+func (r *BatchReader) setOption(level, name uintptr, value int32) {
 	_ = r.socket.Control(func(fd uintptr) {
-		_ = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_RCVLOWAT, bytes)
+		_, _, _ = syscall.RawSyscall6(unix.SYS_SETSOCKOPT, fd, level, name,
+			uintptr(unsafe.Pointer(&value)), unsafe.Sizeof(value), 0)
 	})
 }

@@ -170,7 +170,8 @@ func (s *lineStream) lowWater(t *testing.T) (bytes int) {
 	return bytes
 }
 
-// A stream that is silent between its frames needs no polls, until it sends other media, such as audio.
+// A stream that is silent between its frames needs no polls, also with RTCP and with frames in a few parts, until it
+// keeps sending other media, such as audio.
 func TestQuietStreamIsNotPolled(t *testing.T) {
 	b := new(readBatcher)
 	b.setThreshold(1)
@@ -184,7 +185,7 @@ func TestQuietStreamIsNotPolled(t *testing.T) {
 		s.makeQuiet(t)
 		proxytest.WaitFor(t, "polling stops", func() bool { return !isPolling() })
 		for range 100 { // the next may arrive before the reader waits
-			for _, message := range []string{senderReport, lateFrame} {
+			for _, message := range []string{senderReport, "SPS\n", "PPS\n", lateFrame} {
 				s.send(message)
 				<-s.lines
 				if isPolling() {
@@ -198,7 +199,11 @@ func TestQuietStreamIsNotPolled(t *testing.T) {
 		if got := <-s.lines; got != other {
 			t.Errorf("got %d bytes, want %d", len(got), len(other))
 		}
-		proxytest.WaitFor(t, "the socket no longer wakes its reader", func() bool { return s.lowWater(t) > 1 })
+		proxytest.WaitFor(t, "the socket no longer wakes its reader", func() bool {
+			s.send("audio\n")
+			<-s.lines
+			return s.lowWater(t) > 1
+		})
 	}
 }
 

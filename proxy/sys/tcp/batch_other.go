@@ -14,4 +14,6 @@ func (*BatchReader) readSocket(uintptr) (done bool) { return true }
 
 func (*BatchReader) setLowWater(int) {}
 
+func (*BatchReader) acknowledge() {}
+
 func (*BatchReader) awaitInput() {}
