@@ -52,8 +52,11 @@ func (m *Muxer) shortestPart() time.Duration {
 	if m.hasPendingKey() {
 		return 0
 	}
-	return m.continuity.Part * 851 / 1000 // still 85% after rounding
+	return m.fullPart()
 }
+
+// fullPart returns the shortest duration that is still 85% of the part target after rounding.
+func (m *Muxer) fullPart() time.Duration { return m.continuity.Part * 851 / 1000 }
 
 func (m *Muxer) hasPendingKey() bool { return slices.ContainsFunc(m.pending, isIndependent) }
 
@@ -62,8 +65,7 @@ func (m *Muxer) hasPendingKey() bool { return slices.ContainsFunc(m.pending, isI
 func isIndependent(f *mp4.Fragment) bool { return f.Key && !f.IntraRefresh }
 
 // shouldEndFirstPart reports whether the segment's first part should end now, so that the remaining frames fill whole
-// parts. A short last part must be avoided: if hls.js is busy when the last 0.2 s arrive, it considers the segment
-// loaded without them, and then stalls for seconds.
+// parts. That avoids a short last part; see shortCut.
 func (m *Muxer) shouldEndFirstPart() bool {
 	return m.frameCount == len(m.pending) && isIndependent(m.pending[0]) &&
 		m.frameCount == m.expectedFrames%m.framesPerPart

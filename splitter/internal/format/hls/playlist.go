@@ -34,6 +34,7 @@ type playlistSnapshot struct {
 	next       chan struct{} // closed when a newer state is published
 	isPaused   bool          // see Pause
 	hidesOpen  bool          // see forFirstLoad
+	shortCut   *shortCut     // of the last complete segment; may be nil
 
 	openedAt, dueAt time.Time // see OpenSegment
 }
@@ -64,8 +65,14 @@ func (m *Muxer) publish() {
 		segments: slices.Clone(m.segments), listed: m.listed, low: &playlistCache{}, plain: old.plain,
 		cues: m.cues, splices: m.splices.Listed, ended: m.isSealed, isPaused: m.isPaused, next: make(chan struct{}),
 	}
-	if old.segments == nil || old.open().number != s.open().number {
+	switch {
+	case old.segments == nil:
 		s.plain = &playlistCache{}
+	case old.open().number != s.open().number:
+		s.plain = &playlistCache{}
+		s.shortCut = m.newShortCut(s)
+	case !s.ended:
+		s.shortCut = old.shortCut
 	}
 	if !m.isSealed && !m.isResuming && !m.isPaused && !s.open().isGap {
 		zero := m.clock.Estimate()

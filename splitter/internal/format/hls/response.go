@@ -159,10 +159,14 @@ func (m *Muxer) blockingReload(
 	if number > last+2 || number == last && at > lastPart+m.maxPartsAhead() {
 		return nil, ErrDirectives
 	}
-	return m.wait(ctx, m.blockTimeout(), func(s *playlistSnapshot) bool {
+	s, err = m.wait(ctx, m.blockTimeout(), func(s *playlistSnapshot) bool {
 		last, lastPart := s.newest()
-		return last > number || last == number && lastPart >= at
+		return last > number || (last == number && lastPart >= at)
 	})
+	if err != nil || partIndex == "" {
+		return s, err
+	}
+	return m.crossShortCut(ctx, s, number, at)
 }
 
 // maxPartsAhead returns how many parts beyond the newest a blocking request may name: three seconds' worth, and at
