@@ -48,7 +48,10 @@ func Unplayable(tracks []Track, plays func(*Track) bool) (some []Track) {
 type Promise struct {
 	Promiser Promiser
 	Index    int64 // the frame's PTS divided by its duration
-	data     atomic.Pointer[[]byte]
+	// IsSubstitute says that another process may have served its own conversion of the frame, with other bytes.
+	IsSubstitute bool
+
+	data atomic.Pointer[[]byte]
 }
 
 // A Promiser converts the frames of one derived track.

@@ -1,8 +1,8 @@
 package hls
 
 import (
-	"context"
 	"slices"
+	"time"
 
 	"weir/splitter/internal/format/mp4"
 )
@@ -28,22 +28,33 @@ func (g *segment) withDerived(audio []mp4.ProgramTrack, wantsAAC bool) []mp4.Pro
 	return append(audio, derived...)
 }
 
-// awaitDerived waits until the samples of a segment or part have their data, if the rendition is derived audio.
-func (s *playlistSnapshot) awaitDerived(ctx context.Context, r rendition, kind string, number int64) error {
+// derivedAudio returns the samples of a segment or part, or none unless its rendition is derived audio.
+func (s *playlistSnapshot) derivedAudio(f fileID) mp4.TrackRun {
 	for i := range s.segments {
 		g := &s.segments[i]
-		t, track := g.track(r)
+		t, track := g.track(f.rendition)
 		if t == nil || !t.IsDerived {
 			continue
 		}
-		if part := g.partIndex(number); kind == "part" && part >= 0 {
-			return new(g.audioOf(&g.parts[part], track)).Await(ctx)
+		if part := g.partIndex(f.number); f.kind == "part" && part >= 0 {
+			return g.audioOf(&g.parts[part], track)
 		}
-		if kind == "seg" && number == g.number && g != s.open() {
-			return g.programRuns()[track].Await(ctx)
+		if f.kind == "seg" && f.number == g.number && g != s.open() {
+			return g.programRuns()[track]
 		}
 	}
-	return nil
+	return mp4.TrackRun{}
+}
+
+// FileTTL returns how long caches may keep a media file that has the given audio. They must not keep two contents
+// under one name, and so none that a successor has converted again.
+func (m *Muxer) FileTTL(audio ...mp4.TrackRun) time.Duration {
+	for i := range audio {
+		if audio[i].HasSubstitute() {
+			return 0
+		}
+	}
+	return 2 * m.blockTimeout()
 }
 
 // A derivedFunc may change the samples that the parts of a segment have of a derived track. original has the samples of
@@ -54,7 +65,7 @@ type derivedFunc = func(parts []mp4.TrackRun, source *mp4.InitSegment, original 
 // that is not in use yet.
 func (m *Muxer) EachDerived(f derivedFunc) {
 	for _, member := range m.withLadder() {
-		all := member.segments[:len(member.segments)-1]
+		all := member.segments
 		for i := range all {
 			all[i].eachDerived(all[max(i-1, 0):min(i+2, len(all))], f)
 		}

@@ -109,10 +109,13 @@ func (m *Muxer) joinedFile(ctx context.Context, s *playlistSnapshot, f fileID) (
 	if err != nil {
 		return nil, err
 	}
-	a := &Response{Type: mp4Type, Keeps: 2 * m.blockTimeout()}
+	a := &Response{Type: mp4Type, Keeps: m.FileTTL()}
 	switch {
 	case f.kind == "seg":
 		audio.await(ctx)
+		for _, p := range audio.parts {
+			a.Keeps = min(a.Keeps, m.FileTTL(p.TrackRun))
+		}
 		a.Pieces = append(g.content(videoOnly), audio.fragments(f.number)...)
 	case f.kind != "init":
 		return nil, ErrNotFound

@@ -67,11 +67,12 @@ func (m *Muxer) Get(ctx context.Context, name string, query url.Values) (*Respon
 			return nil, err
 		}
 	}
-	if err := s.awaitDerived(ctx, f.rendition, f.kind, f.number); err != nil {
+	audio := s.derivedAudio(f)
+	if err := audio.Await(ctx); err != nil {
 		return nil, err
 	}
 	if a := m.file(ctx, s, f); a != nil {
-		a.Keeps = 2 * m.blockTimeout()
+		a.Keeps = m.FileTTL(audio)
 		return a, nil
 	}
 	return nil, ErrNotFound

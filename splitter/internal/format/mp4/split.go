@@ -219,6 +219,11 @@ func (r *TrackRun) ReplaceSilence(promise func(dts int64) *media.Promise) {
 	}
 }
 
+// HasSubstitute reports whether a sample has a promise with media.Promise.IsSubstitute.
+func (r *TrackRun) HasSubstitute() bool {
+	return slices.ContainsFunc(r.samples, func(x sample) bool { return x.promise != nil && x.promise.IsSubstitute })
+}
+
 // Await waits until derived audio has been converted. Fragment has silence for any that has not.
 func (r *TrackRun) Await(ctx context.Context) error {
 	var done media.Promiser // in a ladder, there is one for each supplier

@@ -156,6 +156,45 @@ func TestInheritedSegmentsAreConvertedOnRequest(t *testing.T) {
 	f(nil, mp4.SilentStereo, opus)
 }
 
+// The old packager may have served its own conversion of a file, so a CDN must not keep that of its successor.
+func TestReconvertedAudioIsNotCached(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		feed, camera, _ := feedWith(t, 1, media.OpusTrack(nil))
+		old := packageHLS(t, feed, func() { sendAudio(camera, 350, 20*time.Millisecond, 960, []byte("\xf8tone")) })
+		var wire bytes.Buffer
+		old.Checkpoint(nil).WriteTo(&wire)
+		m, err := hls.ReadCopy(&wire, hls.Options{}, nil)
+		proxytest.Must(t, err)
+		adts, _ := codec.ADTSOf([]byte{0x11, 0x90})
+		program := func(_ context.Context, j ffmpeg.Job) error {
+			_, err := j.Output.Write(bytes.Repeat(adts.AppendFrame(nil, []byte("converted")), 400))
+			return err
+		}
+		m.EachDerived(segmentaudio.New(ffmpeg.NewPool(program, 1, nil), feed.Log).Inherit(feed.Path))
+
+		f := func(playlist string, isConverted bool) {
+			t.Helper()
+			a, err := m.Get(t.Context(), playlist, nil)
+			proxytest.Must(t, err)
+			text, _, _ := strings.Cut(string(a.Pieces[0]), "#EXT-X-PRELOAD-HINT")
+			names := regexp.MustCompile(`weir_[\w-]+\.m4s`).FindAllString(text, -1)
+			if len(names) == 0 || !strings.Contains(names[len(names)-1], "_part") {
+				t.Fatalf("no open segment:\n%s", text)
+			}
+			for _, name := range names {
+				a, err := m.Get(t.Context(), name, nil)
+				proxytest.Must(t, err)
+				hasConversion := bytes.Contains(bytes.Join(a.Pieces, nil), []byte("converted"))
+				if hasConversion != isConverted || (a.Keeps == 0) != isConverted {
+					t.Errorf("%s: converted: %v, and kept for %v", name, hasConversion, a.Keeps)
+				}
+			}
+		}
+		f("weir_low_audio-aac.m3u8", true)
+		f(hls.LowLatencyPlaylist, false)
+	})
+}
+
 func TestPlayableAudioKeepsItsPlaylist(t *testing.T) {
 	index := func(limit int, name string) (text string) {
 		synctest.Test(t, func(t *testing.T) {

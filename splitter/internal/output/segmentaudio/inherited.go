@@ -36,7 +36,7 @@ func (c *Converter) Inherit(path string) func([]mp4.TrackRun, *mp4.InitSegment, 
 // promise extends the segment to the frame at a time, in ticks.
 func (s *inherited) promise(at int64) *media.Promise {
 	span := &s.segment.Span
-	p := &media.Promise{Promiser: s, Index: max(at-span.Start+FrameTicks/2, 0) / FrameTicks}
+	p := &media.Promise{Promiser: s, Index: max(at-span.Start+FrameTicks/2, 0) / FrameTicks, IsSubstitute: true}
 	s.promises, span.Duration = append(s.promises, p), (p.Index+1)*FrameTicks
 	return p
 }

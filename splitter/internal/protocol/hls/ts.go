@@ -68,7 +68,7 @@ func awaitSegments(ctx context.Context, index []byte, get respondFunc) {
 	}
 }
 
-// segment converts a segment once, and keeps it for its max-age.
+// segment converts a segment once, and keeps it for as long as a shared cache may.
 func (c tsCache) segment(
 	ctx context.Context, key string, s hlsts.Segment, packaged respondFunc,
 ) (*hls.Response, error) {
@@ -78,7 +78,7 @@ func (c tsCache) segment(
 		if err != nil {
 			return nil, 0, err
 		}
-		time.AfterFunc(a.Keeps, func() { c.files.Remove(key) })
+		time.AfterFunc(max(a.Keeps, time.Second), func() { c.files.Remove(key) })
 		return a, int64(a.Size()), nil
 	})
 }

@@ -67,12 +67,8 @@ func (mux *Muxer) Get(ctx context.Context, name string) (*hls.Response, error) {
 // get is Get for a name, whichever muxer has listed it.
 func (mux *Muxer) get(ctx context.Context, all []hls.Segment, name fileName) (*hls.Response, error) {
 	for i := range all {
-		pieces, err := mux.file(ctx, all, i, name)
-		if err != nil {
-			return nil, err
-		}
-		if pieces != nil {
-			return &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: 6 * mux.source.TargetDuration()}, nil
+		if a, err := mux.file(ctx, all, i, name); a != nil || err != nil {
+			return a, err
 		}
 	}
 	if last := &all[len(all)-1]; name.kind == "seg" && isSegmentEnd(last, name.track, name.number) {
@@ -86,22 +82,34 @@ func (mux *Muxer) get(ctx context.Context, all []hls.Segment, name fileName) (*h
 
 // file returns one track of all[i] as its init segment or media segment, or nil if that has another name. A media
 // segment is also found by the start of its media, which older releases list.
-func (mux *Muxer) file(ctx context.Context, all []hls.Segment, i int, name fileName) ([][]byte, error) {
+func (mux *Muxer) file(ctx context.Context, all []hls.Segment, i int, name fileName) (*hls.Response, error) {
 	s := &all[i]
 	switch t, ok := trackOf(s, name.track); {
 	case !ok:
 	case name.kind == "init" && name.number == int64(s.Inits):
-		return [][]byte{t.init()}, nil
+		return &hls.Response{Type: "video/mp4", Pieces: [][]byte{t.init()}, Keeps: mux.source.FileTTL()}, nil
 	case name.kind == "seg":
 		at, duration := t.span()
 		if duration == 0 || at < name.number {
 			break
 		}
 		if listed, _ := mux.listedSpan(all, s, name.track); name.number == at || name.number == listed {
-			return mux.content(ctx, t)
+			return mux.segmentFile(ctx, t)
 		}
 	}
 	return nil, nil
+}
+
+func (mux *Muxer) segmentFile(ctx context.Context, t track) (*hls.Response, error) {
+	pieces, err := mux.content(ctx, t)
+	if err != nil {
+		return nil, err
+	}
+	a := &hls.Response{Type: "video/mp4", Pieces: pieces, Keeps: mux.source.FileTTL()}
+	if t.further != nil && t.further.IsDerived {
+		a.Keeps = mux.source.FileTTL(*t.samples())
+	}
+	return a, nil
 }
 
 // isSegmentEnd reports whether a track of s ends at the given manifest time.
