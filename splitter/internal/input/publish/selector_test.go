@@ -109,6 +109,8 @@ func TestMemberWithOtherTracksRestartsTheLadder(t *testing.T) {
 	})
 }
 
+const tsSDP = proxytest.SDPHead + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 MP2T/90000\r\n"
+
 // sendTS sends a PAT and the start of a video frame in each packet.
 func sendTS(ctx context.Context, c *proxytest.Camera) {
 	for i := 0; i == 0 || proxy.Sleep(ctx, frameInterval); i++ {
@@ -126,10 +128,9 @@ func sendTS(ctx context.Context, c *proxytest.Camera) {
 
 // The cached GOP of MPEG-TS cannot be compressed, so viewers would keep its length as delay.
 func TestTSFailsOverAtTheNextKeyframe(t *testing.T) {
-	const text = proxytest.SDPHead + "m=video 0 RTP/AVP 96\r\na=rtpmap:96 MP2T/90000\r\n"
 	withNode(t, func(t *testing.T, n *node) {
-		primary := n.publishWith("/live/a", text, sendTS)
-		n.publishWith("/live/a?backup=1", text, sendTS)
+		primary := n.publishWith("/live/a", tsSDP, sendTS)
+		n.publishWith("/live/a?backup=1", tsSDP, sendTS)
 		wait(gop + gop/2 + frameInterval/2)
 		primary.kill()
 		wait(gop/2 - frameInterval)
@@ -137,4 +138,28 @@ func TestTSFailsOverAtTheNextKeyframe(t *testing.T) {
 		wait(frameInterval)
 		n.wantPublishers("backup active")
 	})
+}
+
+// An old process follows the new one, which resumes at a keyframe of the backup. It may notice that late, and must not
+// wait for another GOP.
+func TestTSFailsOverAtTheKeyframeThatEndsAPause(t *testing.T) {
+	f := func(resumedBeforeStall time.Duration, want string) {
+		withNode(t, func(t *testing.T, n *node) {
+			const pause, untilStall = 3 * time.Second, time.Second
+			primary := n.publishWith("/live/a", tsSDP, sendTS)
+			n.publishWith("/live/a?backup=1", tsSDP, func(ctx context.Context, c *proxytest.Camera) {
+				first, cancel := context.WithTimeout(ctx, gop/2)
+				defer cancel()
+				sendTS(first, c)
+				proxy.Sleep(ctx, pause)
+				sendTS(ctx, c)
+			})
+			wait(gop/2 + pause + resumedBeforeStall - untilStall)
+			primary.freeze()
+			wait(untilStall + 2*frameInterval)
+			n.wantPublishers("primary silent, " + want)
+		})
+	}
+	f(300*time.Millisecond, "backup active")
+	f(1500*time.Millisecond, "backup standby") // viewers would keep the age of that keyframe as delay
 }
