@@ -119,7 +119,7 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 }
 
 // packagedFile is the respondFunc for the files of the backend. If the packager moves meanwhile, it starts over. If
-// the peer edge that packages the stream fails, it first waits for the feed to reconnect.
+// the peer edge that packages the stream fails and has no successor yet, it first waits for the feed to reconnect.
 func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
 	if isPart(name) || query.Has("_HLS_part") {
 		o.lastPart.Store(time.Now())
@@ -151,10 +151,22 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 			return a, err
 		}
 		o.dropBackend(m, errors.Is(err, errPeerUnsupported))
-		if !o.feed.WaitReconnected(ctx) {
+		if !o.hasOtherPackager(m) && !o.feed.WaitReconnected(ctx) {
 			return nil, hls.ErrTimeout
 		}
 	}
+}
+
+// hasOtherPackager reports whether the feed is up, and the edge of a failed backend is no longer its packager. failed
+// may be nil.
+func (o *feedOutput) hasOtherPackager(failed *segmentProvider) bool {
+	if failed == nil || o.feed.State() != live.Up {
+		return false
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	edge, _ := o.packagerEdge(time.Now())
+	return edge != (*failed).edge()
 }
 
 // ensureBackend returns the backend, and starts one if necessary. It returns nil and no error during a transfer.

@@ -43,3 +43,32 @@ func TestSpareNeedsMemoryAndAPackagerThatGivesCopies(t *testing.T) {
 	f("there is none", 1<<10, false, false)
 	f("the packager is older", 1<<20, true, false)
 }
+
+// newSpareOfPackager is newPeerOfPackager for an edge with a spare, up to frame 700.
+func newSpareOfPackager(t *testing.T) (*feedOutput, *packagingEdge) {
+	o, e := newPeerOfPackager(t)
+	o.cfg.spares = &spareBudget{limit: 1 << 20}
+	_, err := o.enter(&proxy.Viewer{})
+	proxytest.Must(t, err)
+	playAll(460, 700, o, e.out)
+	if len(o.feed.Spares()) == 0 {
+		t.Fatal("the edge has no spare")
+	}
+	return o, e
+}
+
+func TestSpareAnswersAsSoonAsThePackagerIsExcluded(t *testing.T) {
+	f := func(name string, fail func(*packagingEdge), wantsWait bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o, e := newSpareOfPackager(t)
+			fail(e)
+			began := time.Now()
+			textOf(t, o, "/"+hls.StandardPlaylist)
+			if waited := time.Since(began); (waited > 0) != wantsWait {
+				t.Errorf("%s: the request has waited for %v", name, waited)
+			}
+		})
+	}
+	f("the packager is excluded", func(e *packagingEdge) { e.hasFailed.Store(true) }, false)
+	f("it has failed one request", func(e *packagingEdge) { e.failsOnce.Store(true) }, true)
+}

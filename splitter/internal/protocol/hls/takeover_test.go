@@ -52,7 +52,8 @@ type packagingEdge struct {
 	proxy.Membership
 	drainingEdge
 	hasFailed, hasWithdrawn atomic.Bool
-	isOlder                 bool // it gives no copies
+	failsOnce               atomic.Bool // its next request fails, but it keeps its claim
+	isOlder                 bool        // it gives no copies
 }
 
 func (*packagingEdge) CanOwn() bool { return true }
@@ -72,7 +73,7 @@ func (e *packagingEdge) Holders(key string) []proxy.Holder {
 }
 
 func (e *packagingEdge) AskEdge(_ string, req *http.Request) (*http.Response, error) {
-	if e.hasFailed.Load() {
+	if e.hasFailed.Load() || e.failsOnce.Swap(false) {
 		return nil, errors.New("not responding")
 	}
 	s := &server{Config: Config{Router: web.NewRouter(web.Config{Feeds: e.feeds, Gate: proxy.Open})}}
