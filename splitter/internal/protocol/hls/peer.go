@@ -169,6 +169,13 @@ func (pp *peerSegmentProvider) evict(now time.Time) {
 	})
 }
 
+// dropPlaylists drops the cached responses without a max-age, because the peer is known to have newer ones.
+func (pp *peerSegmentProvider) dropPlaylists() {
+	pp.mu.Lock()
+	defer pp.mu.Unlock()
+	maps.DeleteFunc(pp.responses, func(_ string, p *peerResponse) bool { return p.size() > 0 && p.res.Keeps == 0 })
+}
+
 func (p *peerResponse) isExpired(now time.Time) bool { return p.isDone() && now.After(p.expires) }
 
 // isDone reports whether the fetch has finished.

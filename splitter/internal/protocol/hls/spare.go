@@ -189,6 +189,9 @@ func (o *feedOutput) updateSpare(s *spare, window *hls.Muxer) {
 	}
 	isNew := s.window == nil || continuityOf(s.window).Number != continuityOf(window).Number
 	s.window = window
+	if peer, ok := o.backend().(*peerSegmentProvider); ok {
+		peer.dropPlaylists() // if the packager hangs next, players then have all that it has listed
+	}
 	o.copied.Store(nil)
 	if window.IsFinal() {
 		o.copied.Store(new(filesOf(window, o.feed.OriginQuery())))

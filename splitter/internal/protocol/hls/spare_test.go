@@ -72,3 +72,16 @@ func TestSpareAnswersAsSoonAsThePackagerIsExcluded(t *testing.T) {
 	f("the packager is excluded", func(e *packagingEdge) { e.hasFailed.Store(true) }, false)
 	f("it has failed one request", func(e *packagingEdge) { e.failsOnce.Store(true) }, true)
 }
+
+func TestSpareServesNoPlaylistThatIsOlderThanItsCopy(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name = "/" + hls.StandardPlaylist
+		o, e := newSpareOfPackager(t)
+		for n := 700; n < 1000; n++ {
+			playAll(n, n+1, o, e.out)
+			if got, want := textOf(t, o, name), textOf(t, e.out, name); got != want {
+				t.Fatalf("after frame %d:\n%s\nwant:\n%s", n, got, want)
+			}
+		}
+	})
+}
