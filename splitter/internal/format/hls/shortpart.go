@@ -52,6 +52,8 @@ func (m *Muxer) crossShortCut(
 	switch {
 	case c == nil || c.before.open().number != number:
 		return s, nil
+	case time.Since(c.due) > m.continuity.Part: // a player that is this late must not fall further behind
+		return s, nil
 	case part < len(c.before.open().parts):
 		return c.before, nil
 	case !proxy.Sleep(ctx, time.Until(c.due)):

@@ -72,6 +72,10 @@ func TestShortLastPartIsListedBeforeItsSegmentEnds(t *testing.T) {
 		if _, waited := reloadAt(t, m, "_HLS_msn=103&_HLS_part=11"); waited != 0 {
 			t.Errorf("a later player waits for %v", waited)
 		}
+		<-time.After(m.continuity.Part + time.Millisecond)
+		if text, _ := reloadAt(t, m, "_HLS_msn=103&_HLS_part=1"); text != whole {
+			t.Errorf("a player that is two parts late gets an old playlist:\n%s", text)
+		}
 	})
 }
 

@@ -121,8 +121,9 @@ func (o *feedOutput) enter(v *proxy.Viewer) (*player, error) {
 // packagedFile is the respondFunc for the files of the backend. If the packager moves meanwhile, it starts over. If
 // the peer edge that packages the stream fails and has no successor yet, it first waits for the feed to reconnect.
 func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Values) (*hls.Response, error) {
+	began := time.Now()
 	if isPart(name) || query.Has("_HLS_part") {
-		o.lastPart.Store(time.Now())
+		o.lastPart.Store(began)
 	}
 	if isPlaylist(name) {
 		o.awaitGossip(ctx)
@@ -135,8 +136,11 @@ func (o *feedOutput) packagedFile(ctx context.Context, name string, query url.Va
 		if !o.awaitTransfers(ctx) {
 			return nil, hls.ErrTimeout
 		}
-		var a *hls.Response
 		m, err := o.ensureBackend()
+		a := o.lastPlaylist(name, query, began)
+		if a != nil {
+			return a, nil
+		}
 		if m != nil {
 			a, err = (*m).respond(ctx, name, query)
 		}

@@ -38,7 +38,8 @@ type peerSegmentProvider struct {
 	unlisted position        // likewise
 	isEnded  bool            // it belongs to an endedStream
 
-	reading atomic.Int64 // bytes reserved for the responses that are being read
+	reading   atomic.Int64 // bytes reserved for the responses that are being read
+	playlists lastPlaylists
 
 	mu        sync.Mutex
 	state     hls.PlaylistContinuity
@@ -127,6 +128,9 @@ func (pp *peerSegmentProvider) respond(ctx context.Context, name string, query u
 			desc.Set(directive, v)
 		}
 	}
+	if isPolled(name, query) {
+		pp.playlists.poll(name, time.Now())
+	}
 	p := pp.request(name, desc.Encode(), outcome.TraceOf(ctx))
 	if !proxy.Wait(ctx, p.done) {
 		return nil, hls.ErrTimeout
@@ -200,8 +204,8 @@ func (pp *peerSegmentProvider) fetch(ctx context.Context, p *peerResponse, name,
 	}
 }
 
-func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hls.Response, error) {
-	query = strings.Trim(pp.feed.Query+"&"+query, "&")
+func (pp *peerSegmentProvider) get(ctx context.Context, name, directives string) (*hls.Response, error) {
+	query := strings.Trim(pp.feed.Query+"&"+directives, "&")
 	req := newPeerRequest(ctx, &url.URL{Path: pp.feed.Path + name, RawQuery: query}, pp.continuity())
 	if !pp.cutoff.IsZero() {
 		req.Header.Set(cutoffHeader, time.Since(pp.cutoff).Truncate(time.Millisecond).String())
@@ -235,6 +239,7 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if res.StatusCode == http.StatusOK {
 		pp.listing.update(res.Header, state, time.Now())
 	}
+	open := pp.listing.open.number
 	pp.mu.Unlock()
 	if err := peerError(res); err != nil {
 		return nil, err
@@ -243,9 +248,13 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, query string) (*hl
 	if err != nil {
 		return nil, err
 	}
-	return &hls.Response{
+	a := &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
-	}, nil
+	}
+	if directives == "" {
+		pp.playlists.update(name, a, open)
+	}
+	return a, nil
 }
 
 func newPeerRequest(ctx context.Context, u *url.URL, state hls.PlaylistContinuity) *http.Request {

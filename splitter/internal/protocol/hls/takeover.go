@@ -128,6 +128,14 @@ func (l listing) endOfSegments(lastFrame, lastKey time.Time) time.Time {
 	return end.Add(-margin)
 }
 
+// stillOpen returns the number of the open segment, or 0 if the edge may have completed it; see end.
+func (l listing) stillOpen(lastFrame, lastKey time.Time) int64 {
+	if l.start.IsZero() || l.endOfSegments(lastFrame, lastKey).After(l.start) {
+		return 0
+	}
+	return l.open.number
+}
+
 func parseSeen(h http.Header) int64 {
 	n, err := strconv.ParseUint(h.Get(seenHeader), 10, 53) // far below an overflow of the media sequence
 	if err != nil {
@@ -177,6 +185,15 @@ func (o *feedOutput) noteArrival(now time.Time) {
 	if o.role.relays() {
 		o.lastKey = o.member.Stage.Flow.Arrivals().Keyframe
 	}
+	if peer, ok := o.backend().(*peerSegmentProvider); ok && o.spare == nil {
+		peer.follow(now, o.lastKey)
+	}
+}
+
+// hasServed reports whether the backend may have served a playlist.
+func (o *feedOutput) hasServed() bool {
+	local := o.localBackend()
+	return o.peerListing().hasResponded || (local != nil && !isStarting(local))
 }
 
 // cutOffBackend keeps the successors of the backend from repeating its media. o.mu must be held.
@@ -186,14 +203,19 @@ func (o *feedOutput) cutOffBackend() {
 		return
 	}
 	l := o.peerListing()
-	hasServed := l.hasResponded || ((*m).edge() == "" && !isStarting(*m))
-	if hasServed || !o.hasWaitingPlayers(time.Now()) { // otherwise the cutoff of its predecessor holds
+	if o.hasServed() || !o.hasWaitingPlayers(time.Now()) { // otherwise the cutoff of its predecessor holds
 		cutoff, unlisted := l.end(o.lastFlush, o.lastKey)
 		o.advanceCutoff(cutoff)
 		o.unlisted = unlisted
 	}
 	if l.hasResponded {
-		o.lastPeer.Store((*m).(*peerSegmentProvider))
+		peer := (*m).(*peerSegmentProvider)
+		open := l.stillOpen(o.lastFlush, o.lastKey)
+		if o.spare != nil { // it lists all that the packager has
+			open = 0
+		}
+		peer.playlists.dropOutdated(open)
+		o.lastPeer.Store(peer)
 	}
 }
 
