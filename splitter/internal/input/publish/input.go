@@ -59,9 +59,10 @@ func (in *input) isMember() bool { return in.offer.role == "" && !in.isFallback 
 func (in *input) isSuccessor() bool { return in.key.IsSuccessorInput() }
 
 // awaitKeyframe is called when the input is chosen. A keyframe that is just arriving counts, unless it may come from
-// the GOP cache of another edge. So does the one with which the input has just resumed, however late it is noticed.
-func (in *input) awaitKeyframe(now time.Time) {
-	hasJustResumed := !in.pausedAt.IsZero() && now.Sub(in.since) < minStall
+// the GOP cache of another edge. If the input has resumed after shownUntil, the last frame that viewers have had, any
+// keyframe since then counts, however late it is noticed.
+func (in *input) awaitKeyframe(now, shownUntil time.Time) {
+	hasJustResumed := !in.pausedAt.IsZero() && in.since.After(shownUntil)
 	switch isNew := now.Sub(in.added) < minStall; {
 	case in.pull == nil && in.added.Equal(now): // nothing of an encoder's start is skipped
 		in.chosenAt = now.Add(-minStall)

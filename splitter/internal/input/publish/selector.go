@@ -123,6 +123,14 @@ func (s *selector) isShowing(now time.Time) bool {
 	return s.current != nil && s.current.isDelivering(now)
 }
 
+// shownUntil returns when viewers last got media, or now if they have had none.
+func (s *selector) shownUntil(now time.Time) time.Time {
+	if in := cmp.Or(s.current, s.previous); in != nil {
+		return in.last
+	}
+	return now
+}
+
 // updateInputs ranks the inputs again, and closes those that are no longer needed.
 func (s *selector) updateInputs(ctx context.Context, now time.Time) error {
 	for _, in := range s.inputs {
@@ -162,7 +170,7 @@ func (s *selector) step(now time.Time) error {
 	s.checkEnd()
 	next, mismatch := s.choose(now)
 	if next != nil && next != s.next {
-		next.awaitKeyframe(now)
+		next.awaitKeyframe(now, s.shownUntil(now))
 	}
 	s.next = next
 	switch {

@@ -161,5 +161,5 @@ func TestTSFailsOverAtTheKeyframeThatEndsAPause(t *testing.T) {
 		})
 	}
 	f(300*time.Millisecond, "backup active")
-	f(1500*time.Millisecond, "backup standby") // viewers would keep the age of that keyframe as delay
+	f(1500*time.Millisecond, "backup standby") // viewers have had that time from the primary
 }
