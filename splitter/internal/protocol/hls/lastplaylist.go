@@ -18,11 +18,13 @@ import (
 type lastPlaylists struct {
 	mu     sync.Mutex
 	byName map[string]lastPlaylist
+	isOff  bool
 }
 
 type lastPlaylist struct {
 	*hls.Response
 	open     int64     // the number of the segment that it does not list yet
+	listedAt time.Time // the first response that has ended there
 	polledAt time.Time // by a player
 }
 
@@ -32,10 +34,23 @@ func isPolled(name string, query url.Values) bool {
 	return isMuxed && !query.Has("_HLS_msn")
 }
 
+// setOff stops or resumes the recording of playlists.
+func (l *lastPlaylists) setOff(isOff bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.isOff = isOff
+	if isOff {
+		clear(l.byName)
+	}
+}
+
 // poll records a player's request.
 func (l *lastPlaylists) poll(name string, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if l.isOff {
+		return
+	}
 	if l.byName == nil {
 		l.byName = map[string]lastPlaylist{}
 	}
@@ -44,27 +59,32 @@ func (l *lastPlaylists) poll(name string, now time.Time) {
 	l.byName[name] = p
 }
 
-// update records a response, if players poll that playlist.
-func (l *lastPlaylists) update(name string, a *hls.Response, open int64) {
+// update records a response, if players poll that playlist. It reports whether the response lists a new segment.
+func (l *lastPlaylists) update(name string, a *hls.Response, open int64) (hasAdvanced bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if p, ok := l.byName[name]; ok {
-		l.byName[name] = lastPlaylist{a, open, p.polledAt}
+	p, ok := l.byName[name]
+	if !ok {
+		return false
 	}
+	hasAdvanced = p.open != 0 && open > p.open
+	if p.open != open {
+		p.open, p.listedAt = open, time.Now()
+	}
+	p.Response = a
+	l.byName[name] = p
+	return hasAdvanced
 }
 
-// wanted returns the files to fetch, given the number of the open segment or 0: each playlist that players have polled
-// since a time if it is outdated, and otherwise its last segment.
-func (l *lastPlaylists) wanted(open int64, since time.Time) (names []string) {
+// outdated returns the playlists that do not end just before the given open segment, which is 0 if it is unknown. It
+// forgets those that no player has polled since a time.
+func (l *lastPlaylists) outdated(open int64, since time.Time) (names []string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, p := range l.byName {
-		switch {
-		case p.open == 0 || p.polledAt.Before(since):
-			continue
-		case p.open == open:
-			names = append(names, lastSegmentOf(p.Pieces[0]))
-		default:
+		if p.polledAt.Before(since) {
+			delete(l.byName, name)
+		} else if p.open != 0 && p.open != open {
 			names = append(names, name)
 		}
 	}
@@ -77,25 +97,26 @@ func lastSegmentOf(playlist []byte) string {
 	return "/" + string(line[:max(bytes.IndexAny(line, "?\n"), 0)])
 }
 
-// dropOutdated keeps only the playlists that end just before the given open segment, and none for 0. A player may have
-// had a newer version of the others.
+// dropOutdated keeps only the playlists that end just before the given open segment. A player may have had a newer
+// version of the others.
 func (l *lastPlaylists) dropOutdated(open int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	maps.DeleteFunc(l.byName, func(_ string, p lastPlaylist) bool { return p.open == 0 || p.open != open })
 }
 
-func (l *lastPlaylists) get(name string) *hls.Response {
+func (l *lastPlaylists) get(name string) lastPlaylist {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.byName[name].Response
+	return l.byName[name]
 }
 
-// follow keeps the last playlists and their last segments current; see listing.end for the arguments.
+// follow reloads the last playlists once the open segment may be complete; see listing.end for the arguments.
 func (pp *peerSegmentProvider) follow(lastFrame, lastKey time.Time) {
 	l := pp.lastListing()
-	for _, name := range pp.playlists.wanted(l.stillOpen(lastFrame, lastKey), lastFrame.Add(-2*l.target)) {
-		pp.request(name, "", nil) // mostly cached
+	polledSince := lastFrame.Add(-2 * max(l.target, gridInterval))
+	for _, name := range pp.playlists.outdated(l.stillOpen(lastFrame, lastKey), polledSince) {
+		pp.request(name, "", nil) // at most once per playlistTTL
 	}
 }
 
@@ -106,11 +127,12 @@ func (o *feedOutput) lastPlaylist(name string, query url.Values, began time.Time
 	if pp == nil || !isPolled(name, query) {
 		return nil
 	}
-	if l := pp.lastListing(); began.After(l.start.Add(l.target)) {
+	p := pp.playlists.get(name)
+	if began.After(p.listedAt.Add(pp.lastListing().target)) {
 		return nil
 	}
 	if o.feed.FailedRank() == 0 || o.hasServed() { // a player may have had the next packager's playlist
 		return nil
 	}
-	return pp.playlists.get(name)
+	return p.Response
 }

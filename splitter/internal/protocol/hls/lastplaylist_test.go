@@ -55,12 +55,18 @@ func TestLastPlaylistIsOnlyForAFailure(t *testing.T) {
 		playAll(460, 462, o)
 		<-time.After(2 * time.Second)
 	})
-	f("the packager may have listed another segment", func(o *feedOutput, e *packagingEdge) {
-		e.isHung.Store(true)
-		playAll(460, 560, o, e.out)
-		e.hasFailed.Store(true)
-		playAll(560, 562, o)
-	})
+}
+
+func TestLastPlaylistIsDroppedIfThePackagerMayHaveGoneOn(t *testing.T) {
+	for open, wantsPlaylist := range map[int64]bool{7: true, 8: false, 0: false} {
+		var l lastPlaylists
+		l.poll(plainPlaylist, time.Now())
+		l.update(plainPlaylist, &hls.Response{}, 7)
+		l.dropOutdated(open)
+		if hasPlaylist := l.get(plainPlaylist).Response != nil; hasPlaylist != wantsPlaylist {
+			t.Errorf("segment %d is open, and the playlist that ends before 7 is kept: %t", open, hasPlaylist)
+		}
+	}
 }
 
 func TestRelayFetchesNothingWithoutPlayers(t *testing.T) {

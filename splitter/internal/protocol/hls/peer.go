@@ -251,8 +251,8 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, directives string)
 	a := &hls.Response{
 		Type: res.Header.Get("Content-Type"), Pieces: [][]byte{b}, Keeps: parseMaxAge(res.Header.Get("Cache-Control")),
 	}
-	if directives == "" {
-		pp.playlists.update(name, a, open)
+	if directives == "" && pp.playlists.update(name, a, open) {
+		pp.request(lastSegmentOf(b), "", nil) // players are about to ask for it
 	}
 	return a, nil
 }

@@ -75,11 +75,10 @@ func TestSpareAnswersAsSoonAsThePackagerIsExcluded(t *testing.T) {
 
 func TestSpareServesNoPlaylistThatIsOlderThanItsCopy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		const name = "/" + hls.StandardPlaylist
 		o, e := newSpareOfPackager(t)
 		for n := 700; n < 1000; n++ {
 			playAll(n, n+1, o, e.out)
-			if got, want := textOf(t, o, name), textOf(t, e.out, name); got != want {
+			if got, want := textOf(t, o, plainPlaylist), textOf(t, e.out, plainPlaylist); got != want {
 				t.Fatalf("after frame %d:\n%s\nwant:\n%s", n, got, want)
 			}
 		}

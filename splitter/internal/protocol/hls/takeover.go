@@ -185,7 +185,8 @@ func (o *feedOutput) noteArrival(now time.Time) {
 	if o.role.relays() {
 		o.lastKey = o.member.Stage.Flow.Arrivals().Keyframe
 	}
-	if peer, ok := o.backend().(*peerSegmentProvider); ok && o.spare == nil {
+	if peer, ok := o.backend().(*peerSegmentProvider); ok {
+		peer.playlists.setOff(o.spare != nil && o.spare.window != nil)
 		peer.follow(now, o.lastKey)
 	}
 }
@@ -210,11 +211,7 @@ func (o *feedOutput) cutOffBackend() {
 	}
 	if l.hasResponded {
 		peer := (*m).(*peerSegmentProvider)
-		open := l.stillOpen(o.lastFlush, o.lastKey)
-		if o.spare != nil { // it lists all that the packager has
-			open = 0
-		}
-		peer.playlists.dropOutdated(open)
+		peer.playlists.dropOutdated(l.stillOpen(o.lastFlush, o.lastKey))
 		o.lastPeer.Store(peer)
 	}
 }

@@ -53,7 +53,6 @@ type packagingEdge struct {
 	drainingEdge
 	hasFailed, hasWithdrawn atomic.Bool
 	failsOnce               atomic.Bool // its next request fails, but it keeps its claim
-	isHung                  atomic.Bool // it responds to no request, and keeps its claim
 	isOlder                 bool        // it gives no copies
 	requests                atomic.Int64
 }
@@ -76,10 +75,6 @@ func (e *packagingEdge) Holders(key string) []proxy.Holder {
 
 func (e *packagingEdge) AskEdge(_ string, req *http.Request) (*http.Response, error) {
 	e.requests.Add(1)
-	if e.isHung.Load() {
-		<-req.Context().Done()
-		return nil, req.Context().Err()
-	}
 	if e.hasFailed.Load() || e.failsOnce.Swap(false) {
 		return nil, errors.New("not responding")
 	}
