@@ -7,6 +7,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"io"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -178,15 +179,24 @@ func (b *testbed) serveChannel(conn net.Conn) {
 	if err != nil {
 		return
 	}
+	// A failed write would show a disconnect only after the next keyframe, so a check would seem to last over a GOP.
+	ctx, cancel := context.WithCancel(b.ctx)
+	var reader sync.WaitGroup
+	defer reader.Wait()
+	defer conn.Close()
+	reader.Go(func() {
+		defer cancel()
+		io.Copy(io.Discard, conn) // any error is a disconnect
+	})
 	switch e := b.encoderAt(req.URL.Path); {
 	case e == nil:
 		fmt.Fprint(conn, "HTTP/1.0 503 Service Unavailable\r\n\r\n")
 	case e.kind == tsChannel:
 		fmt.Fprint(conn, "HTTP/1.0 200 OK\r\nContent-Type: video/mp2t\r\n\r\n")
-		e.serve(b.ctx, conn, e.muxTS())
+		e.serve(ctx, conn, e.muxTS())
 	default:
 		fmt.Fprint(conn, "HTTP/1.0 200 OK\r\nContent-Type: video/x-flv\r\n\r\n"+flvHeader)
-		e.serve(b.ctx, conn, e.muxFLV(appendFileTag))
+		e.serve(ctx, conn, e.muxFLV(appendFileTag))
 	}
 }
 
