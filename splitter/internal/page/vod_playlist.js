@@ -2,16 +2,20 @@
 
 let abort;
 
+async function loadAndPlay(hls, signal) {
+	await hls.load(signal);
+	const missing = missingAudioOf(audioOfFile, codec => hls.hasAudio && canPlay(mimeOf('audio', codec)));
+	showMissingAudio(missing ?? hls.missingAudio, hls.hasAudio);
+	await hls.play(signal, {});
+}
+
 // playPlaylist plays from the current position until it is aborted, or throws why it cannot.
 async function playPlaylist() {
 	const { signal } = abort = new AbortController();
 	const hls = newHLSPlayer(resolve(video.dataset.file), () => JSON.parse(video.dataset.tracks ?? '[]'));
 	playback.statistics = () => ({ 'Codecs': codecsOf(hls.types), 'Buffer': formatBuffer() });
 	try {
-		await hls.load(signal);
-		const missing = missingAudioOf(audioOfFile, codec => hls.hasAudio && canPlay(mimeOf('audio', codec)));
-		showMissingAudio(missing ?? hls.missingAudio, hls.hasAudio);
-		await Promise.race([hls.play(signal, {}), checkStalls(() => signal.aborted)]);
+		await Promise.race([loadAndPlay(hls, signal), checkStalls(() => signal.aborted)]);
 	} catch (err) {
 		if (signal.aborted) return;
 		if (err.status || !video.error) throw err;

@@ -223,6 +223,9 @@ func TestEmbeddedPlayerShowsALostSignal(t *testing.T) {
 const fastRetries = `const wait = setTimeout;
 	window.setTimeout = (done, ms) => wait(done, ms >= 500 && ms <= 3000 ? ms / 25 : ms)`
 
+// timeOut lets a player's check of the server time out, once AbortSignal.timeout has been replaced.
+const timeOut = "window.check?.abort(new DOMException('', 'TimeoutError'))"
+
 func TestFilmRecoversAtItsPosition(t *testing.T) {
 	needPlayerPage(t)
 	dir := t.TempDir()
@@ -252,8 +255,7 @@ func TestFilmRecoversAtItsPosition(t *testing.T) {
 			b.run("AbortSignal.timeout = () => (window.check = new AbortController()).signal")
 			door.switchTo(hungEdge)
 			b.run("v.currentTime = 100")
-			b.waitUntil(`(window.check?.abort(new DOMException('', 'TimeoutError')),
-				message.textContent.includes('not responding'))`)
+			b.waitUntil("(" + timeOut + ", message.textContent.includes('not responding'))")
 			door.switchTo(edge)
 			b.awaitPlayback(isAt(100))
 
@@ -268,6 +270,7 @@ func TestFilmRecoversAtItsPosition(t *testing.T) {
 				wantSlowIsNoOutage(b, door, edge)
 			} else {
 				wantBufferToOutlastAGap(b, door, edge)
+				wantHangToShowAfterABrokenDownload(b, door, edge)
 			}
 			wantSilentEdgeToKeepItsRequests(b, door, edge)
 		})
@@ -292,6 +295,28 @@ func wantBufferToOutlastAGap(b *tab, door *frontDoor, edge http.Handler) {
 	door.switchTo(edge)
 }
 
+// wantHangToShowAfterABrokenDownload breaks off a segment, so that the player starts over while the edge is hung.
+func wantHangToShowAfterABrokenDownload(b *tab, door *frontDoor, edge http.Handler) {
+	b.run(`const load = fetch;
+		window.fetch = (...args) => load(...args).then(r => (window.hasHeader ||= r.headers.has('Partial'), r))`)
+	door.switchTo(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, ".m4s") {
+			edge.ServeHTTP(w, r)
+			return
+		}
+		w.Header().Set("Content-Type", "video/mp4")
+		w.Header().Set("Partial", "1")
+		w.(http.Flusher).Flush()
+		hungEdge(w, r)
+	}))
+	b.run("v.currentTime = 200")
+	b.waitUntil("window.hasHeader")
+	door.switchTo(hungEdge)
+	b.waitUntil("(" + timeOut + ", message.textContent.includes('not responding'))")
+	door.switchTo(edge)
+	b.awaitPlayback("v.currentTime > 200 && v.currentTime < 295")
+}
+
 // wantSilentEdgeToKeepItsRequests lets the player's check time out, and then lets the edge answer what it has been
 // asked.
 func wantSilentEdgeToKeepItsRequests(b *tab, door *frontDoor, edge http.Handler) {
@@ -306,7 +331,6 @@ func wantSilentEdgeToKeepItsRequests(b *tab, door *frontDoor, edge http.Handler)
 		edge.ServeHTTP(w, r)
 	}))
 	b.run("v.currentTime = 600")
-	const timeOut = "window.check?.abort(new DOMException('', 'TimeoutError'))"
 	b.waitUntil("(" + timeOut + ", message.textContent.includes('not responding'))")
 	release()
 	b.waitUntil("(" + timeOut + ", !message.textContent)")
