@@ -2,8 +2,11 @@ package hls
 
 import (
 	"bytes"
+	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"net/url"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -121,6 +124,38 @@ func TestOpenSegmentIsEncodedAsComplete(t *testing.T) {
 	}
 	if open.Number != last.Number+1 || open.Start != m.open().end() || head.Listed != m.listed+1 {
 		t.Errorf("%d segments are listed before %+v", head.Listed, open)
+	}
+}
+
+// encodeAsRelease10 encodes a muxer as release 10 seals it: the open segment is complete, unless it has no part. It
+// then keeps the KeySize of its keyframe.
+func encodeAsRelease10(t *testing.T, m *Muxer) []byte {
+	t.Helper()
+	keySize := m.open().keySize
+	media := bytes.NewBuffer(encodeSealed(t, m))
+	var head wireMuxer
+	proxytest.Must(t, head.read(media))
+	if head.Open == nil {
+		head.Segments[len(head.Segments)-1].KeySize = keySize
+	}
+	head.Open, head.Served = nil, nil
+	text, err := json.Marshal(head)
+	proxytest.Must(t, err)
+	return slices.Concat(binary.BigEndian.AppendUint32(nil, uint32(len(text))), text, media.Bytes())
+}
+
+func TestWindowOfRelease10IsRead(t *testing.T) {
+	t.Parallel()
+	for frames := 200; frames < 250; frames++ {
+		old := newTestMuxer(Options{})
+		old.Add(newRealFragments("a", 0)(frames)...)
+		m, err := Read(bytes.NewReader(encodeAsRelease10(t, old)), Options{})
+		if err != nil {
+			t.Fatalf("sealed after %d frames: %v", frames, err)
+		}
+		if m.End() != old.open().end() || m.open().keySize != 0 {
+			t.Errorf("sealed after %d frames:\n%s", frames, get(t, m, LowLatencyPlaylist))
+		}
 	}
 }
 

@@ -251,6 +251,7 @@ func (m *Muxer) restore(head *wireMuxer, r io.Reader, last *Muxer) (err error) {
 	if !m.isConsistent() {
 		return errBadWindow
 	}
+	m.open().forgetPending() // KeySize may be that of a keyframe that is in no part yet
 	m.served.Store(*cmp.Or(head.Served, new(m.open().number)))
 	m.restoreRates(head.Peak, head.FrameRate)
 	return nil
@@ -334,7 +335,7 @@ func (m *Muxer) isConsistent() bool {
 		return false
 	}
 	for i, g := range slices.Backward(m.segments) {
-		isValid := i == complete && g.keySize == 0
+		isValid := i == complete
 		if len(g.parts) > 0 {
 			isValid = g.keySize >= 0 && g.keySize <= len(g.parts[0].bytes)
 		}
