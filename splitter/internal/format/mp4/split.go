@@ -172,6 +172,14 @@ func (r *TrackRun) Skip(ticks int64) (skipped int64) {
 	return skipped
 }
 
+// Advance returns a copy of a run with samples, whose first sample starts earlier by ticks and ends as before.
+func (r *TrackRun) Advance(ticks int64) *TrackRun {
+	early := *r
+	early.dts, early.samples = r.dts-ticks, slices.Clone(r.samples)
+	early.samples[0].duration += int(ticks)
+	return &early
+}
+
 // Stretch changes the duration of a run that has samples by dates.Stretch. Copies of the run stay as they are.
 //
 // Players time audio by counting samples, so its frames are dropped or repeated instead. They lie on a grid of the wall

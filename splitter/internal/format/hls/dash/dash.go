@@ -94,6 +94,7 @@ func (mux *Muxer) file(ctx context.Context, all []hls.Segment, i int, name fileN
 			break
 		}
 		if listed, _ := mux.listedSpan(all, s, name.track); name.number == at || name.number == listed {
+			t.hole = at - name.number
 			return mux.segmentFile(ctx, t)
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
 )
 
@@ -17,6 +19,8 @@ import (
 const (
 	// maxStep is the longest hole that stays. A correction of the clock leaves up to 3 ms.
 	maxStep = 5 * time.Millisecond
+	// maxFilledHole is the longest hole that a video frame covers. Players skip a longer one, and so do not fall behind.
+	maxFilledHole = 500 * time.Millisecond
 	// maxShortWindow is the longest window in which no viewer is behind on purpose.
 	maxShortWindow = 20 * time.Second
 )
@@ -39,6 +43,18 @@ func (mux *Muxer) listedSpan(all []hls.Segment, s *hls.Segment, name trackName) 
 		return at, duration
 	}
 	return at - hole, duration + hole
+}
+
+// listedSamples returns the video or the audio, with the first video frame extended over a short hole before it.
+//
+// If only the video has a hole, as when a ladder continues without a seam, Chromium plays on past it, and stalls 3 s
+// later. dash.js then finds no gap to skip.
+func (t *track) listedSamples() *mp4.TrackRun {
+	isShort := t.hole > 0 && t.hole <= codec.Ticks(maxFilledHole, t.ClockRate)
+	if t.Kind == media.Video && isShort {
+		return t.samples().Advance(t.hole)
+	}
+	return t.samples()
 }
 
 // restartsAt reports whether the MPD drops what precedes s, because of an outage after the previous segment of its run.

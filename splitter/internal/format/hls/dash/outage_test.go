@@ -52,3 +52,25 @@ func TestOutageLeavesNoHole(t *testing.T) {
 		})
 	}
 }
+
+// The video of the segment after a short hole starts as listed. Its audio starts late, as both do after a long one.
+func TestVideoCoversAShortHole(t *testing.T) {
+	t.Parallel()
+	for lostFrames, lateFiles := range map[int]int{7: 1, 20: 2} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newPipeline(t, &camera{})
+			m := hls.New(hls.Options{})
+			p := newPlayer(t, New(m, ""))
+			f.muxer = m
+			f.run(25*10 + 1 - lostFrames)
+			m.Pause()
+			f.muxer = hls.New(hls.Options{})
+			f.run(lostFrames)
+			f.muxer = m
+			f.run(25 * 5)
+			if p.reload(); p.holes != lateFiles {
+				t.Errorf("after %d lost frames, %d files start after their entries", lostFrames, p.holes)
+			}
+		})
+	}
+}

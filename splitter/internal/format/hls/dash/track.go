@@ -25,17 +25,18 @@ type track struct {
 	segment *hls.Segment
 	index   int               // in the init segment, or in the program
 	further *mp4.ProgramTrack // nil for a track of the init segment
+	hole    int64             // ticks before its media that the timeline adds to the segment; see listedSpan
 }
 
 func trackOf(s *hls.Segment, name trackName) (t track, ok bool) {
 	if i := slices.Index(muxedTracks, name); i >= 0 && i < len(s.Head.Configs()) {
-		return track{s.Head.Configs()[i], s, i, nil}, true
+		return track{s.Head.Configs()[i], s, i, nil, 0}, true
 	}
 	i := s.Program.Track(string(name))
 	if i < 0 {
 		return t, false
 	}
-	t = track{wvtt, s, i, &s.Program.Tracks[i]}
+	t = track{wvtt, s, i, &s.Program.Tracks[i], 0}
 	if t.further.Init != nil {
 		t.TrackConfig = t.further.Init.Configs()[0]
 	}
@@ -102,7 +103,7 @@ func (mux *Muxer) content(ctx context.Context, t track) ([][]byte, error) {
 		}
 		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}, nil
 	}
-	samples := t.samples()
+	samples := t.listedSamples()
 	if err := samples.Await(ctx); err != nil {
 		return nil, err
 	}
