@@ -129,7 +129,7 @@ func TestOpenSegmentIsEncodedAsComplete(t *testing.T) {
 
 // encodeAsRelease10 encodes a muxer as release 10 seals it: the open segment is complete, unless it has no part. It
 // then keeps the KeySize of its keyframe.
-func encodeAsRelease10(t *testing.T, m *Muxer) []byte {
+func encodeAsRelease10(t testing.TB, m *Muxer) []byte {
 	t.Helper()
 	keySize := m.open().keySize
 	media := bytes.NewBuffer(encodeSealed(t, m))

@@ -32,6 +32,11 @@ func (m *Muxer) Seam(t media.Track) Seam {
 	if m == nil || !m.isResuming {
 		return s
 	}
+	// A player that joined at such a segment would have no keyframe. Only a recording prefers that to a repeated GOP.
+	wouldLackKey := t.Kind == media.Video && m.open().mayStartInGOP && len(m.open().parts) == 0
+	if wouldLackKey && !m.opt.IsRecorded {
+		return s
+	}
 	s.end, s.GOP = m.End(), max(m.gops[0], m.gops[1])
 	for _, g := range slices.Backward(m.segments) {
 		for _, p := range slices.Backward(g.parts) {

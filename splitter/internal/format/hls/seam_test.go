@@ -89,6 +89,29 @@ func TestSeamIsNotFoundInOtherMedia(t *testing.T) {
 	}
 }
 
+// Release 10 ends a segment where it is sealed, so a seam would start the next one within a GOP.
+func TestOnlyARecordingSplitsAGOPAtItsSeam(t *testing.T) {
+	t.Parallel()
+	f := func(encode func(testing.TB, *Muxer) []byte, isRecorded, wantsSeam bool) {
+		t.Helper()
+		old, video := newTestMuxer(Options{IsRecorded: isRecorded}), media.VideoTrack(media.H264)
+		addFrames(old, numberedFrames(0, 220, 1000, time.Minute), 0)
+		sealed, err := Read(bytes.NewReader(encode(t, old)), Options{})
+		proxytest.Must(t, err)
+		next, _ := sealed.Resume(old.opt)
+		seam := next.Seam(video)
+		for _, f := range numberedFrames(100, 220, 1000, time.Hour) {
+			seam.WriteFrame(f)
+		}
+		if seam.IsFound != wantsSeam {
+			t.Errorf("the seam is found: %v", seam.IsFound)
+		}
+	}
+	f(encodeAsRelease10, false, false)
+	f(encodeAsRelease10, true, true)
+	f(encodeSealed, false, true)
+}
+
 // A seamSession is how one connection delivers a stream.
 type seamSession struct {
 	zero      time.Duration // the PTS of the stream's start

@@ -23,6 +23,7 @@ type segment struct {
 	keySize         int              // bytes of its first fragment if that is a keyframe, or else 0
 	isGap           bool             // it has only fillers; see FillGap
 	isRefresh       bool             // that keyframe is only an intra refresh
+	mayStartInGOP   bool             // release 10 has ended the previous segment wherever it was sealed
 	endsAtKey       bool             // it has the rest of a GOP that another muxer has begun
 	hasCatchUp      bool             // it has a GOP with compressed timestamps; see flow.StartInstant
 	parts           []partialSegment // append only, because states share it

@@ -252,6 +252,7 @@ func (m *Muxer) restore(head *wireMuxer, r io.Reader, last *Muxer) (err error) {
 		return errBadWindow
 	}
 	m.open().forgetPending() // KeySize may be that of a keyframe that is in no part yet
+	m.open().mayStartInGOP = head.Served == nil
 	m.served.Store(*cmp.Or(head.Served, new(m.open().number)))
 	m.restoreRates(head.Peak, head.FrameRate)
 	return nil
