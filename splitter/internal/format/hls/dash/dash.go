@@ -93,8 +93,11 @@ func (mux *Muxer) file(ctx context.Context, all []hls.Segment, i int, name fileN
 		if duration == 0 || at < name.number {
 			break
 		}
-		if listed, _ := mux.listedSpan(all, s, name.track); name.number == at || name.number == listed {
-			t.hole = at - name.number
+		if name.number == at {
+			return mux.segmentFile(ctx, t)
+		}
+		if listed, _ := mux.listedSpan(all, s, name.track); name.number == listed {
+			t.lead = t.leadOver(&all[i-1], at-listed)
 			return mux.segmentFile(ctx, t)
 		}
 	}

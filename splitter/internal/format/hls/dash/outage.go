@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/hls"
-	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/media"
 	"weir/splitter/internal/media/codec"
 )
@@ -45,16 +44,16 @@ func (mux *Muxer) listedSpan(all []hls.Segment, s *hls.Segment, name trackName) 
 	return at - hole, duration + hole
 }
 
-// listedSamples returns the video or the audio, with the first video frame extended over a short hole before it.
+// leadOver returns how much of a short hole after the previous segment the first video frame covers, in ticks. With
+// B-frames, there may be less room for that in decode time.
 //
-// If only the video has a hole, as when a ladder continues without a seam, Chromium plays on past it, and stalls 3 s
-// later. dash.js then finds no gap to skip.
-func (t *track) listedSamples() *mp4.TrackRun {
-	isShort := t.hole > 0 && t.hole <= codec.Ticks(maxFilledHole, t.ClockRate)
-	if t.Kind == media.Video && isShort {
-		return t.samples().Advance(t.hole)
+// If only the video has a hole, as when a ladder continues without a seam, Chromium plays on past it and stalls later.
+// dash.js does not recover from that.
+func (t *track) leadOver(previous *hls.Segment, hole int64) int64 {
+	if t.Kind != media.Video || hole > codec.Ticks(maxFilledHole, t.ClockRate) {
+		return 0
 	}
-	return t.samples()
+	return min(hole, codec.Ticks(startOf(t.segment)-endOf(previous), t.ClockRate))
 }
 
 // restartsAt reports whether the MPD drops what precedes s, because of an outage after the previous segment of its run.

@@ -25,7 +25,7 @@ type track struct {
 	segment *hls.Segment
 	index   int               // in the init segment, or in the program
 	further *mp4.ProgramTrack // nil for a track of the init segment
-	hole    int64             // ticks before its media that the timeline adds to the segment; see listedSpan
+	lead    int64             // ticks by which its first frame starts early; see leadOver
 }
 
 func trackOf(s *hls.Segment, name trackName) (t track, ok bool) {
@@ -103,7 +103,10 @@ func (mux *Muxer) content(ctx context.Context, t track) ([][]byte, error) {
 		}
 		return [][]byte{subtitle.WVTTSegment(s.Number, cues, s.Start+offset, s.Start+s.Lasts+offset)}, nil
 	}
-	samples := t.listedSamples()
+	samples := t.samples()
+	if t.lead > 0 {
+		samples = samples.Advance(t.lead)
+	}
 	if err := samples.Await(ctx); err != nil {
 		return nil, err
 	}
