@@ -3,6 +3,7 @@ package remux
 import (
 	"bytes"
 	"context"
+	"fmt"
 	"io"
 	"regexp"
 	"slices"
@@ -15,6 +16,7 @@ import (
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/flv"
 	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/hls/dash"
 	"weir/splitter/internal/format/mp4"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
@@ -192,6 +194,16 @@ func TestReconvertedAudioIsNotCached(t *testing.T) {
 		}
 		f("weir_low_audio-aac.m3u8", true)
 		f(hls.LowLatencyPlaylist, false)
+
+		all, _, err := m.Segments(t.Context())
+		proxytest.Must(t, err)
+		at, _ := all[0].ProgramTracks()[all[0].Program.Track("audio-aac")].Span()
+		at += codec.Ticks(time.Duration(all[0].Zero.UnixNano()), media.DerivedSampleRate)
+		a, err := dash.New(m, "").Get(t.Context(), fmt.Sprintf("%s%s_audio-aac_seg_%d.m4s", dash.Prefix, m.ID(), at))
+		proxytest.Must(t, err)
+		if !bytes.Contains(bytes.Join(a.Pieces, nil), []byte("converted")) || a.Keeps != 0 {
+			t.Errorf("the DASH segment is not converted, or is kept for %v", a.Keeps)
+		}
 	})
 }
 
