@@ -13,8 +13,9 @@ import (
 )
 
 // Divert returns a socket that receives what remote sends to the port of c, in place of c: the kernel prefers a
-// connected socket. local is the address that remote sends to, and may be zero if c is bound to it. Calls for the same
-// c must not be concurrent.
+// connected socket. Port 0 in remote stands for all its ports that have no socket of their own. local is the address
+// that remote sends to. Zero stands for that of c, or if c has none, for the one that the routing table chooses. Calls
+// for the same c must not be concurrent.
 func Divert(c *net.UDPConn, local netip.Addr, remote netip.AddrPort) (*net.UDPConn, error) {
 	raw, err := c.SyscallConn()
 	if err == nil {

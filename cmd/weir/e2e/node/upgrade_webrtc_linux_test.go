@@ -14,6 +14,7 @@ import (
 )
 
 // A WHIP publisher and its viewers stay with the old process, while the new one serves a new viewer on the same port.
+// An offer from that viewer's host that never connects does not keep it out.
 func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
 	t.Parallel()
 	r := newUpgradeTestbed(t, append([]string{"-webrtc", harness.FreeUDPAddr(t)}, busyMachineFlags...)...)
@@ -24,6 +25,8 @@ func TestUpgradeKeepsWebRTCSessions(t *testing.T) {
 	}
 	viewers, pid := []*rtcPeer{watch("udp"), watch("tcp")}, 0
 	awaitMoreVideo(t, viewers...)
+	_, err := sendOffer(t, rtcclient.Options{URL: base + "/whep"})
+	proxytest.Must(t, err)
 	out, err := r.upgrade()
 	if _, scanErr := fmt.Sscanf(out, "process %d serves", &pid); err != nil || scanErr != nil {
 		t.Fatalf("upgrade: %v, %s", err, out)

@@ -1,15 +1,11 @@
 package webrtc
 
 import (
-	"context"
-	"errors"
 	"net/netip"
-	"sync"
 	"testing"
 	"time"
 
 	"github.com/pion/stun/v4"
-	"go.uber.org/zap"
 
 	"weir/proxy"
 	"weir/proxy/proxytest"
@@ -223,31 +219,6 @@ func TestPendingSessionsAreBounded(t *testing.T) {
 	}
 	if err := offer(1); len(s.pending) != maxPending || proxytest.ReasonOf(err) != proxy.TooFast {
 		t.Errorf("%d sessions, and then %v", len(s.pending), err)
-	}
-}
-
-// With -race, this also shows that a session is complete before the server lists it.
-func TestUpgradeEndsSessionsWithoutAPath(t *testing.T) {
-	accept := func(netip.AddrPort) (context.Context, func(), error) { return t.Context(), func() {}, nil }
-	s := &Server{
-		cfg: Config{Log: zap.NewNop()}, listener: &proxy.PacketListener{Accept: accept},
-		byID: map[string]*session{}, pending: map[*session]netip.Addr{},
-	}
-	o := must(parseOffer([]byte(browserOffer)))
-	var request sync.WaitGroup
-	defer request.Wait()
-	request.Go(func() { s.newSession(&proxy.Viewer{}, o, nil) })
-	proxytest.WaitFor(t, "a session", func() bool {
-		s.mu.RLock()
-		defer s.mu.RUnlock()
-		return len(s.byID) > 0
-	})
-	c := s.refuseOffers()[0]
-	if s.divert(c, nil); !errors.Is(context.Cause(c.ctx), errUpgraded) {
-		t.Errorf("the session has ended with %v", context.Cause(c.ctx))
-	}
-	if _, err := s.newSession(&proxy.Viewer{}, o, nil); proxytest.ReasonOf(err) != proxy.Draining {
-		t.Errorf("a later offer: %v", err)
 	}
 }
 

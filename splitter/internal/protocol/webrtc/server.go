@@ -86,6 +86,8 @@ type Server struct {
 	port     *netio.Port
 	running  sync.WaitGroup // the sessions
 
+	diverting sync.Mutex // serializes udp.Divert
+
 	mu        sync.RWMutex
 	isStopped bool
 	byID      map[string]*session
@@ -120,7 +122,7 @@ func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
 	l.SetReadDeadline(time.Now()) //nolint:errcheck // if it is closed, reading has ended too
 	for _, c := range s.refuseOffers() {
 		if ctx.Err() == nil {
-			s.divert(c, &readers)
+			readers.Go(func() { s.divert(c, time.After(pathTimeout)) })
 		}
 	}
 	<-ctx.Done()
@@ -133,28 +135,6 @@ func (s *Server) refuseOffers() []*session {
 	defer s.mu.Unlock()
 	s.isStopped = true
 	return slices.Collect(maps.Values(s.byID))
-}
-
-// divert lets a session outlive an upgrade, after which the new process reads the port. The selected path gets a socket
-// of its own, unless it has one because it uses TCP. The session's other paths stop working.
-func (s *Server) divert(c *session, readers *sync.WaitGroup) {
-	p := c.agent.selected.Load()
-	if p == nil {
-		c.stop(errUpgraded)
-		return
-	}
-	if p.tcp != nil {
-		return
-	}
-	socket, err := udp.Divert(s.listener.UDPConn, p.local, p.remote)
-	if err != nil {
-		c.log.Warn("a WebRTC session cannot outlive the upgrade", zap.Error(err))
-		c.stop(errUpgraded)
-		return
-	}
-	udp.SetReceiveBuffer(socket, udp.BufferSize)
-	readers.Go(func() { s.read(socket, func([]byte) net.IP { return p.local.AsSlice() }) })
-	readers.Go(func() { <-c.done; socket.Close() })
 }
 
 // enableLocalAddr makes c report the destination of each datagram, and returns the parser of that control message. On a

@@ -55,7 +55,8 @@ type session struct {
 	agent    *agent
 	dtls     *dtlssrtp.Conn
 	endpoint endpoint
-	bundle   string // see offer.bundle
+	bundle   string     // see offer.bundle
+	host     netip.Addr // that has sent the offer
 
 	ctx   context.Context // carries a proxy.Stopper
 	stop  context.CancelCauseFunc
@@ -75,7 +76,8 @@ func (s *Server) newSession(v *proxy.Viewer, o *offer, identity *dtlssrtp.Identi
 	}
 	c := &session{
 		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave, bundle: o.bundle(),
-		log: s.cfg.Log.WithLazy(zap.String("path", v.LoggedPath()), zap.Stringer("address", v.Addr)),
+		host: v.Addr.Addr().Unmap(),
+		log:  s.cfg.Log.WithLazy(zap.String("path", v.LoggedPath()), zap.Stringer("address", v.Addr)),
 	}
 	c.ctx, c.stop = context.WithCancelCause(ctx)
 	c.dtls = dtlssrtp.NewConn(dtlssrtp.Config{
