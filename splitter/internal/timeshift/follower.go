@@ -30,7 +30,7 @@ func (r *Recording) Follow(ctx context.Context, m *hls.Muxer) error {
 		next := slices.IndexFunc(all, func(s hls.Segment) bool { return s.Number > f.number })
 		switch {
 		case next >= 0:
-			if err := r.Write(ctx, f.input(ctx, &all[next])); err != nil {
+			if err := f.write(ctx, r, all[next:]); err != nil {
 				return err
 			}
 		case hasEnded:
@@ -50,6 +50,17 @@ type follower struct {
 	number int64         // of the last segment
 	tracks []Track       // of the last segment
 	target time.Duration // a stretched segment may exceed that of the muxer
+}
+
+// write records segments, although they may leave the muxer meanwhile. A spare starts with a full window, which slides
+// while its first segment waits for the other edges.
+func (f *follower) write(ctx context.Context, r *Recording, all []hls.Segment) error {
+	for i := 0; i < len(all) && ctx.Err() == nil; i++ {
+		if err := r.Write(ctx, f.input(ctx, &all[i])); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // input describes a segment. Its Pack must be called before the next input.
