@@ -27,16 +27,17 @@ import (
 // A simCluster is a camera and a cluster of edges on pipes, for use under synctest. The newest edge owns every path,
 // so each edge that joins changes the owner.
 type simCluster struct {
-	t         *testing.T
-	origin    scriptedOrigin
-	began     time.Time
-	members   []string      // of the ladder /cam for new edges; nil if that is the camera's stream
-	timeshift string        // the value of -timeshift for new edges
-	hasSpeech bool          // each audio frame ends with its number
-	export    string        // that of -timeshift.export
-	publish   string        // that of -publish
-	ignore    string        // that of -cache.ignore-query
-	dialDelay time.Duration // of a pull from another edge
+	t          *testing.T
+	origin     scriptedOrigin
+	began      time.Time
+	members    []string      // of the ladder /cam for new edges; nil if that is the camera's stream
+	timeshift  string        // the value of -timeshift for new edges
+	hasReplica bool          // the camera seems to have one, so that a dial may avoid a server
+	hasSpeech  bool          // each audio frame ends with its number
+	export     string        // that of -timeshift.export
+	publish    string        // that of -publish
+	ignore     string        // that of -cache.ignore-query
+	dialDelay  time.Duration // of a pull from another edge
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
 	edges          []*simEdge
@@ -45,7 +46,8 @@ type simCluster struct {
 	isExclusive    bool // the result of Link.IsExclusive
 	failures       int  // how many of the next dials fail
 	sessions       int
-	overlaps       int // dials while the camera had a session
+	overlaps       int      // dials while the camera had a session
+	avoided        []string // by the last dial of the camera
 	cameraConns    []net.Conn
 	connsByPath    map[string]net.Conn // the last of each
 	deadPath       string              // is refused
@@ -252,6 +254,7 @@ func (e *simEdge) DialRTSP(_ context.Context, w proxy.DialRequest) (*proxy.Link,
 		w.Edge = e.OwnerOf(w.Path)
 	}
 	if w.Edge == "" {
+		e.c.update(func() { e.c.avoided = w.Avoid })
 		return e.dialCamera(w.Path)
 	}
 	time.Sleep(e.c.dialDelay)
@@ -376,6 +379,9 @@ func (e *simEdge) OwnerOf(string) string {
 	}
 	return ""
 }
+
+// Others implements proxy.Origins.
+func (e *simEdge) Others(string, ...string) bool { return e.c.hasReplica }
 
 // SourceTarget returns the configuration of /cam.
 func (e *simEdge) SourceTarget(string) (target string) {

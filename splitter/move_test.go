@@ -69,3 +69,23 @@ func TestDrainOverlapsSessionsUnlessExclusive(t *testing.T) {
 		})
 	}
 }
+
+// An RTMP origin without the stream stays silent, so a move that avoided the right one would outlast the drain.
+func TestMoveForgetsAnEarlierFailure(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 0)
+		c.hasReplica = true
+		survivor, holder := c.add("survivor"), c.add("holder")
+		viewer := survivor.watch(t, "/cam")
+		time.Sleep(time.Second)
+		holder.cutOff(false) // ends its connections
+		time.Sleep(10 * time.Second)
+		holder.shutDown()
+		c.update(func() {
+			if survivor.camera == nil || len(c.avoided) > 0 {
+				t.Errorf("the move has avoided %v", c.avoided)
+			}
+		})
+		checkPlaysOn(t, viewer, 2*time.Second)
+	})
+}

@@ -264,6 +264,7 @@ func (p *reconnectSupervisor) start(ctx context.Context, conn *upstreamSession) 
 func (p *reconnectSupervisor) markUp(conn *upstreamSession) {
 	p.hasPlayed = true
 	p.isFailureInherited = false
+	p.avoid = "" // or a later move would avoid a server that may have the stream again
 	p.end.reset(conn)
 	p.changedTracks.Remove(p.feed.StreamKey)
 	origin, _ := conn.backup()
