@@ -75,7 +75,7 @@ func (c *Cache) restore(m *objectMetadata) *object {
 	o.DelayUnload(time.Now())
 	o.mayBeLoading.Store(true)
 	o.mayBeUnparsed.Store(c.mayBeManifest(m, m.Size))
-	c.store.table.insert(o, nil)
+	c.store.insert(o, nil)
 	c.purges.applyRecent(o, m)
 	c.applyDeferredPurges(o, m)
 	if o.IsInvalid() {

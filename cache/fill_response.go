@@ -393,7 +393,7 @@ func (t *fillResponse) publish(o *object) {
 	m := o.meta.Load()
 	t.c.onPlaylist(o, t.playlist, t.cached) // first, before any viewer can request the segments that it lists
 	t.c.expireOvertakenMPD(m)
-	t.c.store.table.insert(o, t.cacheFill)
+	t.c.store.insert(o, t.cacheFill)
 	// Load any older copies that the startup disk scan found during this fill, so that they are discarded.
 	t.c.store.loadStubs(m.Key)
 	switch {

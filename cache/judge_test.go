@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/netip"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -15,6 +16,7 @@ import (
 	"golang.org/x/time/rate"
 
 	"weir/cache/internal/check"
+	"weir/cache/internal/store"
 	"weir/proxy"
 	"weir/proxy/policy/verdict"
 	"weir/proxy/traffic/httprule"
@@ -279,6 +281,28 @@ func TestMediaLinkThatWorksOnce(t *testing.T) {
 			})
 		}
 	}
+}
+
+// On a busy edge, the leader of an own fill may start to read only after the next viewer's fill has replaced its copy.
+func TestOwnCopyOutlastsItsReplacementBriefly(t *testing.T) {
+	t.Parallel()
+	inBubble(t, func(t bubble) {
+		r := startCache(t, serveText("media"), noPrefetch)
+		r.getAs(1, "/1.ts?token=one")
+		own := r.store.table.variants("/1.ts")[0]
+		r.getAs(2, "/1.ts?token=two")
+		if slices.Contains(r.store.table.variants("/1.ts"), own) {
+			t.Fatal("the own copy has not been replaced")
+		}
+		var body strings.Builder
+		if err := own.CopyTo(t.Context(), &body); err != nil || body.String() != "media" {
+			t.Errorf("the own copy has %q: %v", &body, err)
+		}
+		pass(store.OrphanTimeout)
+		if own.CopyTo(t.Context(), &body) == nil {
+			t.Error("the own copy stays")
+		}
+	})
 }
 
 func TestSnapshotIsKeptForASecond(t *testing.T) {

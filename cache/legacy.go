@@ -30,7 +30,7 @@ func (c *Cache) adoptLegacy(k keys.Key, req *http.Request) *object {
 		return nil
 	}
 	o.update(func(m *objectMetadata) { m.Key, m.Path, m.Query, m.Written = k.ID, name, k.Query, true })
-	c.store.table.insert(o, nil)
+	c.store.insert(o, nil)
 	if o.IsInvalid() { // invalidated while it was out of the table
 		c.store.table.remove(o)
 		return nil

@@ -418,7 +418,7 @@ func TestMarkStaleScansTableOnce(t *testing.T) {
 			BaseMetadata: store.BaseMetadata{Key: fmt.Sprintf("/vod/%d.m4s", n)}, Path: "/vod/1.m4s",
 			Class: media.Segment,
 		})
-		c.store.table.insert(o, nil)
+		c.store.insert(o, nil)
 	}
 	var dirs []keys.RequestTarget
 	for n := range 100 {

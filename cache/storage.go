@@ -9,7 +9,9 @@ import (
 
 	"go.uber.org/zap"
 
+	"weir/cache/internal/sharing"
 	"weir/cache/internal/store"
+	"weir/proxy"
 )
 
 // A storage combines the object table with the RAM and disk tiers, and is their store.CacheCallbacks. It knows nothing
@@ -26,6 +28,35 @@ type storage struct {
 }
 
 var _ store.CacheCallbacks = (*storage)(nil)
+
+// insert is objectTable.insert, and invalidates the objects that o replaces.
+func (s *storage) insert(o *object, f *cacheFill) {
+	isShared := o.meta.Load().Requester != sharing.ByOwner
+	for _, old := range s.table.insert(o, f) {
+		if isShared {
+			s.keepForLeader(old)
+		}
+		old.Invalidate()
+	}
+}
+
+// keepForLeader keeps the new copy of an own fill readable until its leader has had time to open it. A crowd replaces
+// that copy at once, and the leader's link may not work a second time.
+func (s *storage) keepForLeader(o *object) {
+	m := o.meta.Load()
+	delay := store.OrphanTimeout - time.Since(m.Answered)
+	if m.Requester != sharing.ByOwner || delay <= 0 {
+		return
+	}
+	release := o.Hold()
+	isStarted := s.Spawn(func(ctx context.Context) {
+		defer release()
+		proxy.Sleep(ctx, delay)
+	})
+	if !isStarted {
+		release()
+	}
+}
 
 // Forget implements store.CacheCallbacks.
 func (s *storage) Forget(info store.MetadataProvider) { s.table.remove(info.(*object)) }

@@ -216,10 +216,9 @@ func (t *objectTable) invalidate(id string) {
 	}
 }
 
-// insert adds o as the newest variant of its key, and invalidates the objects that it replaces. If f is not nil, it is
+// insert adds o as the newest variant of its key, and returns the objects that it replaces. If f is not nil, it is
 // removed from the entry under the same lock.
-func (t *objectTable) insert(o *object, f *cacheFill) {
-	var replaced []*object
+func (t *objectTable) insert(o *object, f *cacheFill) (replaced []*object) {
 	m := o.meta.Load()
 	t.update(m.Key, func(e *tableEntry) {
 		objects := []*object{o}
@@ -237,9 +236,7 @@ func (t *objectTable) insert(o *object, f *cacheFill) {
 		e.objects, e.uncacheableUntil = objects, time.Time{}
 		e.removeFill(f)
 	})
-	for _, old := range replaced {
-		old.Invalidate()
-	}
+	return replaced
 }
 
 // replaces reports whether old is the same variant, or a personal copy of what all viewers of its scheme now share.

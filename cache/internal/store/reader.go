@@ -112,6 +112,15 @@ func (o *Object) NewReader(off, want int64) *Reader {
 	return r
 }
 
+// Hold keeps the object readable after Invalidate, until release is called. Unlike a reader, it delays no fill.
+func (o *Object) Hold() (release func()) {
+	r := o.NewReader(0, 0)
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.unfollow(r)
+	return r.Close
+}
+
 // lookAhead bounds the number of chunks that HasGap checks.
 const lookAhead = 256
 
