@@ -157,3 +157,28 @@ func TestNewRecordingFollowsAStandInThatStillWaits(t *testing.T) {
 		})
 	}
 }
+
+// A spare has the packager's last segments. If it recorded them too, with another run, they would take the place of the
+// packager's in a playlist when those are deleted.
+func TestSpareContinuesTheRunOfAHungEdge(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@6 4/2@8 5/2@10 6/2@12", func(t *testing.T, r *rivalry) {
+		r.first.skip()
+		spare := newCamera(t, r.b.Archive, 0)
+		spare.in = r.first.in
+		r.first.write(1)
+		r.b.Watch("/cam")
+		r.first.write(1)
+		r.a.hangs.Store(true)
+		spare.finish(4)
+		r.a.hangs.Store(false)
+		r.first.finish(0)
+
+		own, err := r.b.LocalWindow("/cam")
+		proxytest.Must(t, err)
+		all, err := own.Segments(t.Context(), MainRendition, Range{Start: r.began})
+		proxytest.Must(t, err)
+		if s := all[0]; len(all) != 3 || s.Number != 4 || s.Format.Run != 2 {
+			t.Errorf("the spare has %d segments, from number %d of run %d on", len(all), s.Number, s.Format.Run)
+		}
+	})
+}

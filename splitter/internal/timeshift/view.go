@@ -133,8 +133,12 @@ func (a *Archive) mergeListings(ctx context.Context, path string, length time.Du
 	return w, nil
 }
 
+// Watch updates in the background what this edge knows of a stream's files at other edges. An edge that may take the
+// recording over calls it regularly, since it cannot ask an edge that has failed where its recording ends.
+func (a *Archive) Watch(path string) { a.refresh(path, a.announcers(path)) }
+
 // holdersOf returns the other edges that have files of a stream.
-func (a *Archive) holdersOf(ctx context.Context, path string) (edges []string) {
+func (a *Archive) holdersOf(ctx context.Context, path string) []string {
 	if a.cfg.Directory == nil {
 		return nil
 	}
@@ -143,6 +147,11 @@ func (a *Archive) holdersOf(ctx context.Context, path string) (edges []string) {
 		defer cancel()
 		a.cfg.Directory.AwaitAnnouncements(ctx)
 	}
+	return a.announcers(path)
+}
+
+// announcers is like holdersOf, but does not wait. The archive must have a Directory.
+func (a *Archive) announcers(path string) (edges []string) {
 	for _, h := range a.announcements(path) {
 		edges = append(edges, h.Edge)
 	}

@@ -101,6 +101,9 @@ func (o *feedOutput) keepRecording(recorders *sync.WaitGroup) {
 	if o.feed.State() == live.Up && time.Since(o.feed.Since()) >= recordDelay && o.needsBackend() {
 		o.startForRecording()
 	}
+	if o.hasSpare() {
+		o.cfg.Timeshift.Watch(o.feed.Path)
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	local := o.localBackend()

@@ -74,6 +74,12 @@ func (o *feedOutput) considerSpare(now time.Time) {
 	o.wantsSpare = (isEligible && o.feed.MayKeepSpare()) || (o.role == roleWaiting && o.spare != nil)
 }
 
+func (o *feedOutput) hasSpare() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.spare != nil
+}
+
 // startSpare starts to copy the packager's window. o.mu must be held.
 func (o *feedOutput) startSpare() {
 	ctx, cancel := context.WithCancel(o.ctx)
