@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -56,6 +57,30 @@ func TestAnnouncementsAreOrderedByRank(t *testing.T) {
 	if !c.LastDeparture().After(before) {
 		t.Error("the departure has no time")
 	}
+}
+
+// No node is declared dead, so there is no rejoin, and no full state exchange is due.
+func TestAnnouncementArrivesAfterAShortPartition(t *testing.T) {
+	t.Parallel()
+	var isParted atomic.Bool
+	tuning := probingTuning()
+	tuning.suspicionMult, tuning.gossipToDeadTTL = 1000, time.Hour
+	tuning.pushPullInterval, tuning.rejoinInterval, tuning.tickInterval = time.Hour, time.Hour, time.Hour
+	tuning.isBlocked = func(string) bool { return isParted.Load() }
+	start := func(name string, join ...*testNode) directoryNode {
+		n := nodeConfig{name: name, join: join, options: Options{KeyFile: keyFile(t, 'a')}, tuning: tuning}.build(t)
+		return directoryNode{upstreamOf(n, new(proxytest.Upstream)), n.run()}
+	}
+	a := start("a")
+	b := start("b", a.node)
+	waitForMembership(t, a.node, b.node)
+	isParted.Store(true)
+	a.Announce("/cam", 7)
+	proxytest.WaitFor(t, "a has sent its record for the last time", func() bool {
+		return len(memberlistDelegate{a.c}.AckPayload()) > 0 && a.c.broadcaster.queued() == 0
+	})
+	isParted.Store(false)
+	b.waitForHolders("/cam", "a=7")
 }
 
 // The stand-in of a crashed edge would otherwise hand its streams to the new process, which has none of them.

@@ -169,7 +169,10 @@ func (c *Cluster) enqueue(e *storedGossipRecord) {
 // A memberlistDelegate connects memberlist to the record table.
 type memberlistDelegate struct{ c *Cluster }
 
-var _ memberlist.Delegate = memberlistDelegate{}
+var _ interface {
+	memberlist.Delegate
+	memberlist.PingDelegate
+} = memberlistDelegate{}
 
 // NodeMeta implements memberlist.Delegate.
 func (d memberlistDelegate) NodeMeta(int) []byte { return d.c.self.meta }
@@ -185,6 +188,26 @@ func (d memberlistDelegate) NotifyMsg(b []byte) {
 func (d memberlistDelegate) GetBroadcasts(overhead, limit int) [][]byte {
 	defer proxy.Recover(d.c.log, proxy.ScopeCluster, nil)
 	return d.c.broadcaster.broadcasts(overhead, limit)
+}
+
+// AckPayload implements [memberlist.PingDelegate]. It repeats this node's announcements after a recent change. Gossip
+// loses those in a partition that is too short for a rejoin, and edges that disagree about them open duplicate pulls.
+func (d memberlistDelegate) AckPayload() []byte {
+	now := time.Now()
+	d.c.mu.Lock()
+	defer d.c.mu.Unlock()
+	e := d.c.table.get(d.c.self.ID, retainedPrefix+directoryTopic, now)
+	if e == nil || now.Sub(e.received) > d.c.tuning.gossipToDeadTTL {
+		return nil
+	}
+	return e.append(nil)
+}
+
+// NotifyPingComplete implements [memberlist.PingDelegate].
+func (d memberlistDelegate) NotifyPingComplete(_ *memberlist.Node, _ time.Duration, payload []byte) {
+	if len(payload) > 0 {
+		d.c.receive(payload, true)
+	}
 }
 
 // LocalState implements [memberlist.Delegate]. The state is a version byte, followed by all live records, each with a

@@ -78,6 +78,7 @@ func (c *Cluster) config() *memberlist.Config {
 	m.Keyring = c.keyring.ring
 	m.Delegate, m.Events, m.Alive, m.Conflict = memberlistDelegate{c}, eventDelegate{c}, eventDelegate{c},
 		eventDelegate{c}
+	m.Ping = memberlistDelegate{c}
 	m.DelegateProtocolMin, m.DelegateProtocolMax, m.DelegateProtocolVersion = delegateVersion,
 		delegateVersion, delegateVersion
 	m.Logger = newMemberlistLogger(c.log, &c.udpFailures)

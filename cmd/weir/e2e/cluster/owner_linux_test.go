@@ -176,6 +176,7 @@ func (g *testCluster) checkPartition(all []*harness.Viewer) {
 	}
 	start = time.Now()
 	g.waitForMembership()
+	g.waitForSpares()
 	took := time.Since(start)
 	t.Logf("together again after %v", took.Round(100*time.Millisecond))
 	if *harness.Strict && took > 30*time.Second {
@@ -186,6 +187,22 @@ func (g *testCluster) checkPartition(all []*harness.Viewer) {
 		t.Errorf("viewers saw a gap of %v", gap)
 	}
 	g.wasPaused = gap > failoverGap || g.hasBypassedPeer()
+}
+
+// waitForSpares waits until all edges name the same two spares, which decide where the pull goes after a crash. They
+// begin during the partition, so each side has its own at first. The requests keep them from ending.
+func (g *testCluster) waitForSpares() {
+	g.t.Helper()
+	proxytest.WaitFor(g.t, "all edges name the same two spares", func() bool {
+		var lists [][]string
+		for _, e := range g.edges {
+			_, _, err := g.Hosts["viewers"].Get("http://" + e.Addr + ":8080/live/clock/weir_low.m3u8")
+			proxytest.Must(g.t, err)
+			lists = append(lists, e.Status().Splitter.Feeds[0].Spares)
+		}
+		lists = slices.CompactFunc(lists, slices.Equal)
+		return len(lists) == 1 && len(lists[0]) == 2
+	})
 }
 
 // failoverGap is the gap after which edges legitimately look for another source, so that one shared pull may become

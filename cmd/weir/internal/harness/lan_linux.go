@@ -246,6 +246,7 @@ type feedStatus struct {
 	Path, State, Origin string
 	Pulls, Watching     int
 	InBytes             int `json:"in_bytes"`
+	Spares              []string
 }
 
 // Status returns the status of the host's node. It sleeps 100 ms first, because tests poll it.
