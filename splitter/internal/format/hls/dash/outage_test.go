@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/hls"
+	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // After an outage, a short window starts again, and a long one adds the hole to the next segment. The entries stay the
@@ -72,5 +74,19 @@ func TestVideoCoversAShortHole(t *testing.T) {
 				t.Errorf("after %d lost frames, %d files start after their entries", lostFrames, p.holes)
 			}
 		})
+	}
+}
+
+// With B-frames, a hole can be longer in the timeline than in decode time.
+func TestCoveringAHoleKeepsTheDTSRising(t *testing.T) {
+	t.Parallel()
+	const ticksPerMilli, hole = 90, 280
+	previous := hls.Segment{Zero: time.Now(), Lasts: 2 * time.Second}
+	for decodeHole, want := range map[time.Duration]int64{0: 0, 200: 200, 280: 280, 360: 280} {
+		next := hls.Segment{Zero: previous.Zero, Start: previous.Lasts + decodeHole*time.Millisecond}
+		video := track{TrackConfig: &mp4.TrackConfig{Track: media.VideoTrack(media.H264)}, segment: &next}
+		if got := video.leadOver(&previous, hole*ticksPerMilli) / ticksPerMilli; got != want {
+			t.Errorf("with %d ms of decode time, the frame starts %d ms early, want %d", decodeHole, got, want)
+		}
 	}
 }
