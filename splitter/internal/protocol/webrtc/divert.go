@@ -11,8 +11,8 @@ import (
 	"weir/proxy/sys/udp"
 )
 
-// pathTimeout is how long a session may take after an upgrade to select its path. Meanwhile the new process gets no
-// datagrams from that peer's host.
+// pathTimeout is how long after its offer a session may still select its path during an upgrade. Meanwhile the new
+// process gets no datagrams from that peer's host, so an older offer counts as abandoned.
 const pathTimeout = 2 * time.Second
 
 // divert lets a session outlive an upgrade, after which the new process reads the port, and returns when it has ended.

@@ -122,7 +122,7 @@ func (s *Server) ServePackets(ctx context.Context, l *proxy.PacketListener) {
 	l.SetReadDeadline(time.Now()) //nolint:errcheck // if it is closed, reading has ended too
 	for _, c := range s.refuseOffers() {
 		if ctx.Err() == nil {
-			readers.Go(func() { s.divert(c, time.After(pathTimeout)) })
+			readers.Go(func() { s.divert(c, time.After(pathTimeout-time.Since(c.offeredAt))) })
 		}
 	}
 	<-ctx.Done()

@@ -49,14 +49,15 @@ type endpoint interface {
 
 // A session is one peer connection, from its offer on.
 type session struct {
-	id       string // the secret in its URL
-	server   *Server
-	log      *zap.Logger
-	agent    *agent
-	dtls     *dtlssrtp.Conn
-	endpoint endpoint
-	bundle   string     // see offer.bundle
-	host     netip.Addr // that has sent the offer
+	id        string // the secret in its URL
+	server    *Server
+	log       *zap.Logger
+	agent     *agent
+	dtls      *dtlssrtp.Conn
+	endpoint  endpoint
+	bundle    string     // see offer.bundle
+	host      netip.Addr // that has sent the offer
+	offeredAt time.Time
 
 	ctx   context.Context // carries a proxy.Stopper
 	stop  context.CancelCauseFunc
@@ -76,8 +77,8 @@ func (s *Server) newSession(v *proxy.Viewer, o *offer, identity *dtlssrtp.Identi
 	}
 	c := &session{
 		id: rand.Text(), server: s, agent: newAgent(), done: make(chan struct{}), leave: leave, bundle: o.bundle(),
-		host: v.Addr.Addr().Unmap(),
-		log:  s.cfg.Log.WithLazy(zap.String("path", v.LoggedPath()), zap.Stringer("address", v.Addr)),
+		host: v.Addr.Addr().Unmap(), offeredAt: time.Now(),
+		log: s.cfg.Log.WithLazy(zap.String("path", v.LoggedPath()), zap.Stringer("address", v.Addr)),
 	}
 	c.ctx, c.stop = context.WithCancelCause(ctx)
 	c.dtls = dtlssrtp.NewConn(dtlssrtp.Config{
