@@ -40,7 +40,7 @@ type Flow struct {
 	publish      func()                 // called after each publication with mu held; must not block
 	largePackets atomic.Bool            // a packet was too large for a UDP datagram
 	title        atomic.Pointer[string] // now-playing title; nil if the source has sent none
-	lostHistory  atomic.Pointer[Reader] // see NewReaderAcrossLoss
+	lostHistory  atomic.Pointer[lostHistory]
 
 	label         func(*sdp.Session) *sdp.Session // may be nil
 	visible       *sdp.Session

@@ -132,18 +132,36 @@ func (r *packetRing) updateAudioHistory(before, head ringCursor, now time.Time) 
 // lostHistoryTTL is how long the history outlasts the loss of a source. HLS players reload their playlist sooner.
 const lostHistoryTTL = 3 * time.Second
 
+// A lostHistory is what a flow has had of a source that it has lost.
+type lostHistory struct {
+	start Reader
+	end   time.Duration // the PTS of the last frame
+	skew  time.Duration // the ClockSkew then
+}
+
 func (f *Flow) keepLostHistory() {
-	r := new(f.NewHistoryReader())
-	if f.lostHistory.CompareAndSwap(nil, r) {
-		time.AfterFunc(lostHistoryTTL, func() { f.lostHistory.CompareAndSwap(r, nil) })
+	h := &lostHistory{start: f.NewHistoryReader(), skew: f.ClockSkew(time.Now())}
+	h.end, _ = f.LiveEdge()
+	if f.lostHistory.CompareAndSwap(nil, h) {
+		time.AfterFunc(lostHistoryTTL, func() { f.lostHistory.CompareAndSwap(h, nil) })
 	}
 }
 
-// NewReaderAcrossLoss is NewHistoryReader, but one caller also gets the history of a source that has just been lost.
-// That source may be the edge in whose place this one now packages the stream.
-func (f *Flow) NewReaderAcrossLoss() Reader {
-	if r := f.lostHistory.Swap(nil); r != nil {
-		return *r
+// ClockSkewAt is ClockSkew for the frame with a PTS, which may be from a source that has just been lost. The first
+// burst of the next source changes the skew.
+func (f *Flow) ClockSkewAt(pts time.Duration) time.Duration {
+	if lost := f.lostHistory.Load(); lost != nil && pts <= lost.end {
+		return lost.skew
 	}
-	return f.NewHistoryReader()
+	return f.ClockSkew(time.Now())
+}
+
+// NewReaderAcrossLoss is NewHistoryReader, but it includes the history of a source that has just been lost. That source
+// may be the edge in whose place this one now packages the stream.
+func (f *Flow) NewReaderAcrossLoss() Reader {
+	r := f.NewHistoryReader() // first, so that its lease follows that of lostHistory without a break
+	if lost := f.lostHistory.Load(); lost != nil && !lost.start.waiting {
+		r.at, r.waiting = lost.start.at, false
+	}
+	return r
 }

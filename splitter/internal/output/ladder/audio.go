@@ -97,7 +97,7 @@ func (p *Packager) findSupplier() {
 		sink.AddTracks(r.member.Stage.Tracks())
 		a.supplier, a.attachedAt, a.lastProgress = r, p.progress, p.progress
 		stop := derive.Supply(sink.feed, p.Feed)
-		detach := r.member.Attach(sink, (*flow.Flow).NewHistoryReader) // what is not new is dropped
+		detach := r.member.Attach(sink, p.history(len(a.ends) > 0)) // what is not new is dropped
 		a.detach = func() { detach(); stop() }
 		return
 	}

@@ -22,6 +22,7 @@ import (
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/media"
+	"weir/splitter/internal/media/flow"
 	"weir/splitter/internal/output/remux"
 )
 
@@ -42,6 +43,9 @@ type Config struct {
 	Cutoff time.Time     // frames that have arrived earlier are left out
 	Output remux.Output  // is flushed when a rendition has new frames, and must then call Work
 	Go     func(func())  // starts a goroutine, which ends soon after Close
+
+	// IsStandIn makes the renditions start with what they have received from a packager that has just failed.
+	IsStandIn bool
 }
 
 // A Packager packages one ladder. Its methods must not be called concurrently.
@@ -92,6 +96,14 @@ func New(c Config) *Packager {
 	p := &Packager{Config: c, timeline: timeline{start: c.Start}, hasTargets: c.Start > 0}
 	p.ctx, p.cancel = context.WithCancel(context.Background()) // canceled by Close
 	return p
+}
+
+// history returns the constructor of a reader for a track that has or has not been packaged before.
+func (p *Packager) history(hasStarted bool) func(*flow.Flow) flow.Reader {
+	if p.IsStandIn && !hasStarted {
+		return (*flow.Flow).NewReaderAcrossLoss
+	}
+	return (*flow.Flow).NewHistoryReader
 }
 
 // Close stops reading the renditions. It leaves the hls.Ladder open.

@@ -93,13 +93,14 @@ func (e *encoder) reconnect() {
 
 // A studio has a ladder of encoders, whose first feed has the ladder.
 type studio struct {
-	t        *testing.T
-	encoders []*encoder
-	tick     int
-	cutoff   time.Time
-	hls      *hls.Ladder
-	dash     *dash.Ladder
-	pulls    sync.WaitGroup
+	t         *testing.T
+	encoders  []*encoder
+	tick      int
+	cutoff    time.Time
+	isStandIn bool
+	hls       *hls.Ladder
+	dash      *dash.Ladder
+	pulls     sync.WaitGroup
 
 	mu       sync.Mutex
 	packager *ladder.Packager // nil while stopped
@@ -141,6 +142,7 @@ func (s *studio) start(l *hls.Ladder, at time.Duration) {
 	s.hls, s.dash = l, dash.NewLadder(l, "")
 	s.packager = ladder.New(ladder.Config{
 		Feed: s.encoders[0].feed, Ladder: l, Start: at, Cutoff: s.cutoff, Output: s, Go: s.pulls.Go,
+		IsStandIn: s.isStandIn,
 	})
 	s.packager.Work(time.Now())
 }
@@ -845,6 +847,32 @@ func TestReplacementRepeatsNothing(t *testing.T) {
 		proxytest.Must(t, err)
 		if early := s.cutoff.Sub(date); early > frameInterval {
 			t.Errorf("the audio repeats %v", early)
+		}
+	})
+}
+
+// The feeds reconnect after the packager's failure, and catch up in a burst. Their next keyframe is most of a GOP away.
+func TestStandInStartsWithTheOpenSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50})
+		s.stop()
+		s.play(time.Second)
+		open := s.tick
+		s.cutoff, s.isStandIn = time.Now().Add(-200*time.Millisecond), true
+		s.play(400 * time.Millisecond)
+		for _, e := range s.encoders {
+			e.feed.Flow.SourceLost()
+			for tick := s.tick; tick < s.tick+10; tick++ {
+				e.send(tick)
+			}
+		}
+		s.tick += 10
+		s.start(hls.NewLadder(hls.Options{HasPlayers: true}), 0)
+		s.play(8 * time.Second)
+		for _, member := range []string{"video-1", "video-2"} {
+			if first := s.segments(member)[0].frame; first != open {
+				t.Errorf("%s starts at frame %d, want %d", member, first, open)
+			}
 		}
 	})
 }

@@ -121,7 +121,7 @@ func (r *rendition) follow(p *Packager) {
 	}
 	r.bitRate = tracks[r.track].BitRate
 	r.probe = &probe{track: tracks[r.track], flow: stage.Flow, seam: r.muxer.Seam(tracks[r.track]), lost: lost}
-	r.detach = r.member.Attach(r.probe, (*flow.Flow).NewHistoryReader)
+	r.detach = r.member.Attach(r.probe, p.history(r.muxer != nil))
 }
 
 func (r *rendition) leave() {
@@ -143,7 +143,7 @@ func (r *rendition) isUnaligned() bool { return r.clock != nil && !r.clock.isAli
 func (r *rendition) start(p *Packager) {
 	defer p.Feed.UseTracks(r.probe.Tracks())() // so that a source does not stop fetching it meanwhile
 	r.detach()
-	probe := r.probe
+	probe, history := r.probe, p.history(r.muxer != nil)
 	r.probe, r.cadence, r.height, r.lastProgress = nil, probe.cadence(), probe.height, p.progress
 	r.deliveredAt = time.Now()
 	r.clock = p.timeline.join(probe, r.hasOneClock, p.findSibling(r))
@@ -158,7 +158,7 @@ func (r *rendition) start(p *Packager) {
 	packager.ReuseFragments()
 	r.chain = fragmentChain{packager.Newest()}
 	sink := &videoSink{packager: packager, clock: r.clock, cutoff: remux.Cutoff{Flow: probe.flow, Time: p.Cutoff}}
-	r.detach = r.member.Attach(sink, (*flow.Flow).NewHistoryReader)
+	r.detach = r.member.Attach(sink, history)
 }
 
 // finish passes the last frames of a rendition that has stopped to its muxer.

@@ -23,7 +23,7 @@ func (c *Cutoff) Drops(pts, duration time.Duration) bool {
 	if c.Time.IsZero() {
 		return false
 	}
-	skew := c.Flow.ClockSkew(time.Now())
+	skew := c.Flow.ClockSkewAt(pts)
 	if c.hasSkew && time.Since(c.Time) < backlogTimeout {
 		skew = max(skew, c.skew)
 	}

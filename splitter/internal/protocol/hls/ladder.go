@@ -30,7 +30,7 @@ func (o *feedOutput) newLadderProvider(opt hls.Options, previous *hls.Muxer) loc
 	if previous != nil {
 		c.Ladder, c.Start = previous.Ladder().Resume(opt)
 	} else {
-		c.Cutoff = o.cutoff
+		c.Cutoff, c.IsStandIn = o.cutoff, opt.HasPlayers
 	}
 	o.member.Leave()
 	return &ladderProvider{ladderFiles: newLadderFiles(c.Ladder, opt.Query), packager: ladder.New(c), output: o}
