@@ -71,13 +71,19 @@ func (s *spare) closeStandby() {
 // considerSpare decides whether the output should keep a spare while it relays. o.mu must be held.
 func (o *feedOutput) considerSpare(now time.Time) {
 	isEligible := o.role.relays() && o.players.hasViewers() && now.After(o.noSpareUntil)
-	o.wantsSpare = (isEligible && o.feed.MayKeepSpare()) || (o.role == roleWaiting && o.spare != nil)
+	isEligible = isEligible && o.feed.MayKeepSpare() && !o.wouldEndRecording()
+	o.wantsSpare = isEligible || (o.role == roleWaiting && o.spare != nil)
 }
 
 func (o *feedOutput) hasSpare() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.spare != nil
+}
+
+// wouldEndRecording reports whether other edges record the stream, and this one would not.
+func (o *feedOutput) wouldEndRecording() bool {
+	return o.feed.Query == "" && !o.feed.IsTimeshifted() && o.cfg.Timeshift.Keeps(o.feed.Path) > 0
 }
 
 // startSpare starts to copy the packager's window. o.mu must be held.

@@ -5,23 +5,27 @@ import (
 	"testing/synctest"
 	"time"
 
+	"go.uber.org/zap"
+
 	"weir/proxy"
 	"weir/proxy/proxytest"
 	"weir/splitter/internal/format/hls"
 	"weir/splitter/internal/live"
 	"weir/splitter/internal/live/livetest"
+	"weir/splitter/internal/timeshift"
 )
 
 func TestSpareNeedsMemoryAndAPackagerThatGivesCopies(t *testing.T) {
-	f := func(name string, limit int64, isOlder, wantsSpare bool) {
+	f := func(name string, wantsSpare bool, change func(*packagingEdge, *Config)) {
 		synctest.Test(t, func(t *testing.T) {
-			e := &packagingEdge{isOlder: isOlder}
+			e := &packagingEdge{}
 			e.Upstream = proxytest.Env(t).Upstream
 			e.out, e.feeds = newRadio(t, nil, 0), livetest.NewRegistry(t, live.RegistryConfig{}, nil)
 			_, err := e.out.ensureBackend()
 			proxytest.Must(t, err)
 			o := newRadio(t, e, 0)
-			o.cfg.spares = &spareBudget{limit: limit}
+			o.cfg.spares = &spareBudget{limit: 1 << 20}
+			change(e, o.cfg)
 			playAll(0, 350, o, e.out)
 			p, err := o.enter(&proxy.Viewer{})
 			proxytest.Must(t, err)
@@ -39,9 +43,21 @@ func TestSpareNeedsMemoryAndAPackagerThatGivesCopies(t *testing.T) {
 			}
 		})
 	}
-	f("there is room", 1<<20, false, true)
-	f("there is none", 1<<10, false, false)
-	f("the packager is older", 1<<20, true, false)
+	f("there is room", true, func(*packagingEdge, *Config) {})
+	f("there is none", false, func(_ *packagingEdge, c *Config) { c.spares.limit = 1 << 10 })
+	f("the packager is older", false, func(e *packagingEdge, _ *Config) { e.isOlder = true })
+	f("only the packager can record", false, func(_ *packagingEdge, c *Config) {
+		var err error
+		c.Timeshift, err = timeshift.New(timeshift.Config{Directory: recordingEdge{}, Log: zap.NewNop()})
+		proxytest.Must(t, err)
+	})
+}
+
+// A recordingEdge is a directory in which another edge has a minute of every stream.
+type recordingEdge struct{ proxy.Directory }
+
+func (recordingEdge) Holders(string) []proxy.Holder {
+	return []proxy.Holder{{Edge: "edge b", Rank: uint64(time.Minute)}}
 }
 
 // newSpareOfPackager is newPeerOfPackager for an edge with a spare, up to frame 700.
