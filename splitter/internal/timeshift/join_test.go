@@ -182,3 +182,38 @@ func TestSpareContinuesTheRunOfAHungEdge(t *testing.T) {
 		}
 	})
 }
+
+// A stand-in dates the keyframe after the last segment of a failed edge a little earlier than that edge would have. A
+// segment that overlaps by more is a repeat.
+func TestStandInKeepsASegmentThatSeemsEarly(t *testing.T) {
+	for early, want := range map[time.Duration]string{
+		400 * time.Millisecond: "1/1@0 2/1@2 3/2@4 4/2@5.996",
+		800 * time.Millisecond: "1/1@0 2/1@2 101/2@5.2",
+	} {
+		withRivalry(t, want, func(t *testing.T, r *rivalry) {
+			r.b.Watch("/cam")
+			synctest.Wait()
+			r.a.hangs.Store(true)
+			second := newCamera(t, r.b.Archive, 0)
+			second.in.Zero, second.in.Sequence = second.in.Zero.Add(-early), 100
+			second.finish(2)
+			r.a.hangs.Store(false)
+			r.first.finish(0)
+		})
+	}
+}
+
+// The first segment of the other rendition would otherwise overlap too much to be recorded.
+func TestStandInStartsAfterAllRenditions(t *testing.T) {
+	withRivalry(t, "1/1@0 2/1@2 3/2@4.3", func(t *testing.T, r *rivalry) {
+		second := newCamera(t, r.b.Archive, 0)
+		r.first.in.Rendition, r.first.in.Duration = "other", 300*time.Millisecond
+		r.first.write(1)
+		r.b.Watch("/cam")
+		synctest.Wait()
+		r.a.hangs.Store(true)
+		second.finish(1)
+		r.a.hangs.Store(false)
+		r.first.finish(0)
+	})
+}

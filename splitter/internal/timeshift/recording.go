@@ -238,6 +238,10 @@ func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	isHistory := in.Zero.Add(in.Start).Before(r.since)
 	isInherited := t.isInherited(in)
 	hasRival := t.last.isRemote() && time.Until(t.last.End()) < minClockStep // or else the edges' clocks differ
+	followsFailure := hasRival && t.isEndUnsure && !in.StartsInGOP
+	if followsFailure && t.last.End().Sub(at) <= maxHole {
+		hasRival = false // a stand-in repeats nothing, but its reconnect makes its history seem older
+	}
 	switch {
 	case isInherited && in.Sequence < t.last.sequence():
 		return false
@@ -247,8 +251,9 @@ func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	case isHistory && overlap > in.Duration/2 && overlap < maxRepeat, hasRival && t.has(in, at):
 		return false
 	default:
-		if t.last != nil && t.last.End().Sub(at).Abs() < in.Duration/2 {
-			overlap = t.last.End().Sub(at) // the other renditions of a ladder may end later
+		// The other renditions of a ladder may end later. After a failure, they all continue from one time.
+		if t.last != nil && t.last.End().Sub(at).Abs() < in.Duration/2 && !t.isEndUnsure {
+			overlap = t.last.End().Sub(at)
 		}
 		r.runBase = t.windowRun + 1 - in.Discontinuity
 		r.shift += max(overlap, 0).Round(time.Millisecond)

@@ -134,7 +134,8 @@ func (a *Archive) mergeListings(ctx context.Context, path string, length time.Du
 }
 
 // Watch updates in the background what this edge knows of a stream's files at other edges. An edge that may take the
-// recording over calls it regularly, since it cannot ask an edge that has failed where its recording ends.
+// recording over calls it regularly, since it cannot ask an edge that has failed where its recording ends. The archive
+// must have a Directory.
 func (a *Archive) Watch(path string) { a.refresh(path, a.announcers(path)) }
 
 // holdersOf returns the other edges that have files of a stream.

@@ -101,7 +101,7 @@ func (o *feedOutput) keepRecording(recorders *sync.WaitGroup) {
 	if o.feed.State() == live.Up && time.Since(o.feed.Since()) >= recordDelay && o.needsBackend() {
 		o.startForRecording()
 	}
-	if o.hasSpare() {
+	if o.mayStandIn() {
 		o.cfg.Timeshift.Watch(o.feed.Path)
 	}
 	o.mu.Lock()

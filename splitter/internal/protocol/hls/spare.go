@@ -75,10 +75,14 @@ func (o *feedOutput) considerSpare(now time.Time) {
 	o.wantsSpare = isEligible || (o.role == roleWaiting && o.spare != nil)
 }
 
-func (o *feedOutput) hasSpare() bool {
+// mayStandIn reports whether the output relays, and may package next if the packager fails.
+func (o *feedOutput) mayStandIn() bool {
+	if o.feed.Directory == nil || o.feed.IsLeaving() {
+		return false
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.spare != nil
+	return o.spare != nil || (o.role.relays() && len(o.feed.Spares()) == 0)
 }
 
 // wouldEndRecording reports whether other edges record the stream, and this one would not.
