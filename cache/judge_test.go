@@ -299,6 +299,7 @@ func TestOwnCopyOutlastsItsReplacementBriefly(t *testing.T) {
 			t.Errorf("the own copy has %q: %v", &body, err)
 		}
 		pass(store.OrphanTimeout)
+		synctest.Wait()
 		if own.CopyTo(t.Context(), &body) == nil {
 			t.Error("the own copy stays")
 		}
