@@ -66,6 +66,12 @@ func (p *reconnectSupervisor) awaitsStart() bool {
 	return !p.hasPlayed && p.checked == nil && p.mayUseRTMP()
 }
 
+// awaitsReturn reports whether a new pull has come during an outage: an edge claims the stream, but could not serve it.
+// A pull with a credential may have been refused for that instead.
+func (p *reconnectSupervisor) awaitsReturn() bool {
+	return p.awaitsStart() && !p.feed.HasCredential() && len(p.feed.Holders()) > 0
+}
+
 // watchClaims returns a function that reports whether another edge has found the stream whose start the pull awaits.
 // It may have appeared at an origin that has refused this pull, and that is not asked again for a while.
 func (p *reconnectSupervisor) watchClaims() (hasNewClaim func() bool) {
@@ -248,7 +254,7 @@ func (r *originRace) await(searched <-chan struct{}) (isAbandoned bool) {
 				return false
 			}
 			isReconnecting := (r.sup.hasPlayed || r.sup.isFailureInherited) && time.Since(began) < r.sup.cfg.Timeout
-			if isReconnecting || hasFreeRound && r.isOpen() {
+			if isReconnecting || r.sup.awaitsReturn() || (hasFreeRound && r.isOpen()) {
 				hasFreeRound = false
 				r.enterAll()
 			}

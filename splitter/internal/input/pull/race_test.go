@@ -72,7 +72,7 @@ func (o *rtmpOrigins) open(ctx context.Context, l *proxy.Link, opt live.OpenSour
 	wait := cmp.Or(o.starts[l.Origin], time.Hour) - time.Since(o.began)
 	switch {
 	case wait <= 0:
-	case l.Origin == o.hangsUp:
+	case l.Origin == o.hangsUp, l.Origin == peerName:
 		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: io.EOF}
 	case !proxy.Sleep(ctx, wait):
 		return nil, &live.SourceError{Reason: proxy.NotFound, IsStreamOnly: true, Err: live.ErrNotSent}
@@ -159,6 +159,40 @@ func (d claimingPeer) Holders(string) []proxy.Holder {
 		return nil
 	}
 	return []proxy.Holder{{Edge: peerName}}
+}
+
+// awayPeer is a cluster in which another edge may claim the stream, but never has it.
+type awayPeer struct {
+	claimingPeer
+	holders []proxy.Holder
+}
+
+func (d awayPeer) Holders(string) []proxy.Holder { return d.holders }
+
+// A feed that opens during an outage asks the origins as often as the one that has lost the stream. Without an outage,
+// it spares them.
+func TestNewPullFindsStreamThatReturns(t *testing.T) {
+	f := func(holders []proxy.Holder, want string, after time.Duration) {
+		synctest.Test(t, func(t *testing.T) {
+			o := &rtmpOrigins{starts: map[string]time.Duration{"b": 3200 * time.Millisecond}, hangsUp: "b"}
+			u, got := o.puller(t), ""
+			r := o.registry(func(ctx context.Context, f *live.Feed) error {
+				f.Directory = awayPeer{holders: holders}
+				defer func() { f.Directory = nil }()
+				if conn, err := u.newSupervisor(f).describe(ctx); err == nil {
+					got = conn.link.Origin
+					conn.close()
+				}
+				return errGaveUp
+			})
+			r.Open(t.Context(), live.StreamKey{Path: "/a"}) // fails with errGaveUp
+			if took := time.Since(o.began); got != want || took != after {
+				t.Errorf("with the claims %v: got %q after %v", holders, got, took)
+			}
+		})
+	}
+	f([]proxy.Holder{{Edge: peerName}}, "b", 3500*time.Millisecond)
+	f(nil, "", 5*time.Second) // the request times out
 }
 
 // The origin that gets the stream has already disconnected the waiting pull, and the others stay silent.
