@@ -184,11 +184,12 @@ func TestSpareContinuesTheRunOfAHungEdge(t *testing.T) {
 }
 
 // A stand-in dates the keyframe after the last segment of a failed edge a little earlier than that edge would have. A
-// segment that overlaps by more is a repeat.
+// segment that overlaps by over half is a repeat.
 func TestStandInKeepsASegmentThatSeemsEarly(t *testing.T) {
 	for early, want := range map[time.Duration]string{
-		400 * time.Millisecond: "1/1@0 2/1@2 3/2@4 4/2@5.996",
-		800 * time.Millisecond: "1/1@0 2/1@2 101/2@5.2",
+		400 * time.Millisecond:  "1/1@0 2/1@2 3/2@4 4/2@5.996",
+		800 * time.Millisecond:  "1/1@0 2/1@2 3/2@4 4/2@5.996",
+		1200 * time.Millisecond: "1/1@0 2/1@2 101/2@4.8",
 	} {
 		withRivalry(t, want, func(t *testing.T, r *rivalry) {
 			r.b.Watch("/cam")

@@ -238,9 +238,8 @@ func (r *Recording) start(t *recordedRendition, in *Input, at time.Time) bool {
 	isHistory := in.Zero.Add(in.Start).Before(r.since)
 	isInherited := t.isInherited(in)
 	hasRival := t.last.isRemote() && time.Until(t.last.End()) < minClockStep // or else the edges' clocks differ
-	followsFailure := hasRival && t.isEndUnsure && !in.StartsInGOP
-	if followsFailure && t.last.End().Sub(at) <= maxHole {
-		hasRival = false // a stand-in repeats nothing, but its reconnect makes its history seem older
+	if t.isEndUnsure && !in.StartsInGOP {
+		hasRival = false // it has failed. Its stand-in repeats no GOP, but a reconnect makes its history seem older
 	}
 	switch {
 	case isInherited && in.Sequence < t.last.sequence():
