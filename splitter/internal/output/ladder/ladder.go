@@ -93,7 +93,7 @@ func videoTracks(s *remux.Stage) (some []media.Track) {
 
 // New returns a packager. Its first Work opens the renditions.
 func New(c Config) *Packager {
-	p := &Packager{Config: c, timeline: timeline{start: c.Start}, hasTargets: c.Start > 0}
+	p := &Packager{Config: c, timeline: timeline{start: c.Start}, hasTargets: c.Start > 0 || c.IsStandIn}
 	p.ctx, p.cancel = context.WithCancel(context.Background()) // canceled by Close
 	return p
 }

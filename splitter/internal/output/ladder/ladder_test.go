@@ -877,6 +877,28 @@ func TestStandInStartsWithTheOpenSegment(t *testing.T) {
 	})
 }
 
+// The history of the lost source expires before another rendition has had two keyframes.
+func TestStandInWaitsForNoOtherRendition(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		received, opened := &encoder{gop: 50}, &encoder{gop: 50, isDown: true}
+		s := newStudio(t, false, received, opened)
+		s.stop()
+		s.play(time.Second)
+		open := s.tick
+		s.cutoff, s.isStandIn = time.Now().Add(-200*time.Millisecond), true
+		s.play(400 * time.Millisecond)
+		received.feed.Flow.SourceLost()
+		opened.reconnect()
+		terms := hls.PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2}
+		s.start(hls.NewLadder(hls.Options{HasPlayers: true, Terms: terms}), 0)
+		s.play(10 * time.Second)
+		if first := s.segments("video-1")[0].frame; first != open {
+			t.Errorf("the first frame is %d, want %d", first, open)
+		}
+		s.requireAligned(2, "video-1", "video-2")
+	})
+}
+
 func TestReplacementAlignsFeedsWithDifferentTimelines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := &encoder{gop: 25, isDown: true}
