@@ -317,6 +317,7 @@ func (o *feedOutput) requestWindow(edge string) <-chan struct{} {
 			}
 			o.feed.Log.Info("took over the HLS and DASH segments", zap.String("from", edge))
 			o.successorUntil = time.Time{}
+			o.recordOpenSegment() // a new playlist follows two
 			o.replaceBackend()
 			o.retire(m)
 		}

@@ -389,11 +389,9 @@ func (o *feedOutput) stop() {
 
 // closeBackend closes the backend, and saves its playlist state for the next one. o.mu must be held.
 func (o *feedOutput) closeBackend() {
+	o.recordOpenSegment()
 	if m := o.current.Swap(nil); m != nil {
 		if o.recorder != nil {
-			for _, muxer := range (*m).local().muxers() {
-				muxer.Pause() // completes the last segment, unless a successor will
-			}
 			(*m).local().seal() // keeps the last segments for it
 			o.endRecorder()
 		}

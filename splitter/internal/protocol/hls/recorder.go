@@ -146,6 +146,17 @@ func (r *recorder) follow(m *hls.Muxer, log *zap.Logger) {
 	})
 }
 
+// recordOpenSegment completes the open segments for the recorder, if there is one. Those of a sealed muxer are left to
+// its successor. o.mu must be held.
+func (o *feedOutput) recordOpenSegment() {
+	if o.recorder == nil {
+		return
+	}
+	for _, muxer := range o.localBackend().muxers() {
+		muxer.Pause()
+	}
+}
+
 // stopRecording stops the recorder at once, and leaves the backend to its players.
 func (o *feedOutput) stopRecording() {
 	o.mu.Lock()

@@ -369,6 +369,37 @@ func TestPlayersOfAReturningPackagerSeeADiscontinuity(t *testing.T) {
 	})
 }
 
+// Both edges have a playlist, so a third one follows, and nothing continues the open segment of the stand-in.
+func TestStandInRecordsItsOpenSegmentWhenThePackagerReturns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var recorders sync.WaitGroup
+		t.Cleanup(recorders.Wait)
+		e := &packagingEdge{}
+		e.Upstream = proxytest.Env(t).Upstream
+		e.out, e.feeds = newRadio(t, nil, 0), livetest.NewRegistry(t, live.RegistryConfig{}, nil)
+		_, err := e.out.ensureBackend()
+		proxytest.Must(t, err)
+		playAll(0, 350, e.out)
+		e.hasFailed.Store(true)
+		o := newRecordedRadio(t, e)
+		_, err = o.ensureBackend()
+		proxytest.Must(t, err)
+		const returnsAt, partFrames = 760, 25
+		playAll(350, returnsAt, o)
+		o.keepRecording(&recorders)
+		recorded := muxerOf(o)
+		e.hasFailed.Store(false)
+		playAll(returnsAt, returnsAt+partFrames, o)
+
+		all, _, _ := recorded.Segments(t.Context()) // it has ended
+		tail := all[len(all)-1].Tracks()[0].Append(nil)
+		last := int(binary.BigEndian.Uint16(tail[len(tail)-2:]))
+		if muxerOf(o) == recorded || last < returnsAt-partFrames {
+			t.Errorf("the recording ends with frame %d", last)
+		}
+	})
+}
+
 func TestStandInKeepsTheStream(t *testing.T) {
 	f := func(name string, hasServed, wantsSamePlaylist bool) {
 		synctest.Test(t, func(t *testing.T) {
