@@ -232,10 +232,11 @@ func (s *upstreamSession) connectSplicer() {
 	}
 }
 
-// connectReplayFilter makes an RTSP source leave out what the previous session has delivered. An input needs the GOP
-// for its cache. previous may be nil.
+// connectReplayFilter makes a source leave out what the previous session has delivered, if either is RTSP, as that with
+// a failed edge is. A live.ResumableSource can follow only its own kind. An input needs the GOP for its cache. previous
+// may be nil.
 func (s *upstreamSession) connectReplayFilter(previous *replayFilter) {
-	if s.isRTSP() && !s.sup.feed.IsInput() {
+	if (s.isRTSP() || previous != nil) && !s.sup.feed.IsInput() {
 		s.replay = previous.connect(s.sdp)
 	}
 }

@@ -167,7 +167,7 @@ type reconnectSupervisor struct {
 	stall        rtp.StallDetector    // learns the stream's usual gaps across connections
 	previous     live.ResumableSource // the previous source
 	splicer      *tsrtp.Splicer       // nil unless the feed carries MPEG-TS; used by the source that plays
-	replay       *replayFilter        // that of the last RTSP session; may be nil
+	replay       *replayFilter        // that of the last session; may be nil
 	audioFilter  mpegts.AudioFilter   // follows the splicer if the audio is off
 }
 

@@ -21,7 +21,7 @@ const (
 	maxReplayDuration = time.Second
 )
 
-// A replayFilter leaves out the packets of a new RTSP session that the previous ones have delivered.
+// A replayFilter leaves out the packets of a new session that the previous ones have delivered.
 type replayFilter struct {
 	video int // the first video track
 	codec rtp.Codec

@@ -99,3 +99,20 @@ func TestReconnectRepeatsNoKeyframe(t *testing.T) {
 		}
 	})
 }
+
+// An edge that stands in for its peer has no earlier RTMP session, by whose timestamps it could skip the replay.
+func TestOtherSourceIsFilteredOnlyAfterRTSP(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := newFakeOrigin()
+		o.sdp = sdpHead + sdpH264
+		description := parseSDP(t, o.sdp)
+		sup := &reconnectSupervisor{feed: startFeed(t, o, testOptions{}).Feed}
+		for _, previous := range []*replayFilter{nil, (*replayFilter)(nil).connect(description)} {
+			rtmp := &upstreamSession{sup: sup, sdp: description}
+			rtmp.connectReplayFilter(previous)
+			if rtmp.replay != previous {
+				t.Errorf("after the filter %p, the session has %p", previous, rtmp.replay)
+			}
+		}
+	})
+}
