@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"weir/splitter/internal/format/mp4"
+	"weir/splitter/internal/media"
 )
 
 // A standby muxer is resumed from a copy, and finds its Seam, but cuts nothing. It holds its fragments from the start
@@ -78,21 +79,35 @@ func (m *Muxer) holdsStartOf(g *segment) bool {
 	if len(first) == 0 || held[0].Begins > g.start+maxOverlap {
 		return true
 	}
+	return m.standby.holds(kind, first[0])
+}
+
+// holds reports whether a held fragment has a frame at its time.
+func (s *standby) holds(kind media.Kind, frame media.Frame) bool {
 	tolerance := maxOverlap // each packager may have moved audio by over half a frame
-	if g.init.HasVideo() {
-		tolerance = min(first[0].Duration/3, maxOverlap) + timeResolution
+	if kind == media.Video {
+		tolerance = min(frame.Duration/3, maxOverlap) + timeResolution
 	}
-	for _, f := range held {
-		if f.Begins > g.start+tolerance || f.Begins+f.Lasts < g.start-tolerance {
-			continue
-		}
-		for _, x := range framesOf(f.Head, kind, f.Bytes) {
-			if (x.PTS-first[0].PTS).Abs() <= tolerance && isSameData(x.Data, first[0].Data) {
-				return true
-			}
-		}
+	isSame := func(x media.Frame) bool {
+		return (x.PTS-frame.PTS).Abs() <= tolerance && isSameData(x.Data, frame.Data)
 	}
-	return false
+	return slices.ContainsFunc(s.held, func(f *mp4.Fragment) bool {
+		isNear := f.Begins <= frame.DTS+tolerance && f.Begins+f.Lasts >= frame.DTS-tolerance
+		return isNear && slices.ContainsFunc(framesOf(f.Head, kind, f.Bytes), isSame)
+	})
+}
+
+// HasOpenKeyframes reports whether a standby that Matches a window also has the last keyframe of each open segment, at
+// the same time. It may not if the encoder has just been switched, since each edge bridges that in its own way.
+func (m *Muxer) HasOpenKeyframes(window *Muxer) bool {
+	return !slices.ContainsFunc(window.withLadder(), func(c *Muxer) bool {
+		own, g := m.member(c.name), c.open()
+		if g.isGap || len(g.parts) == 0 || !own.isSeamless {
+			return false
+		}
+		keys := slices.DeleteFunc(framesOf(g.init, media.Video, g.media()...), func(x media.Frame) bool { return !x.IsKey })
+		return len(keys) > 0 && !own.standby.holds(media.Video, keys[len(keys)-1])
+	})
 }
 
 // HasSeam reports whether a standby muxer, or a rendition of its ladder, has found its Seam.

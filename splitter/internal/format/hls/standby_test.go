@@ -133,6 +133,24 @@ func TestStandbyNoticesOtherFramesAndTimes(t *testing.T) {
 	f("another encoder", 510, 0, false)
 }
 
+// Both edges have switched to another encoder at the keyframe that starts the open segment.
+func TestStandbyNoticesOtherTimesInTheOpenSegment(t *testing.T) {
+	t.Parallel()
+	for drift, want := range map[time.Duration]bool{0: true, time.Millisecond: true, 30 * time.Millisecond: false} {
+		old := newTestMuxer(Options{})
+		opt := old.opt
+		addFrames(old, numberedFrames(0, 260, 1000, time.Minute), 0)
+		copied, _ := nextCopy(t, old, nil)
+		standby, offset := newStandby(t, copied, opt, numberedFrames(100, 300, 1000, time.Hour))
+		addFrames(old, numberedFrames(260, 330, 1000, time.Minute), 0)
+		addFrames(standby, numberedFrames(300, 330, 1000, time.Hour), offset+drift)
+		copied, _ = nextCopy(t, old, copied)
+		if !standby.Matches(copied) || standby.HasOpenKeyframes(copied) != want {
+			t.Errorf("with a difference of %v, the standby can continue: %t", drift, !want)
+		}
+	}
+}
+
 // The two edges have switched to other encoders within the open segment, so its next frame could not be decoded.
 func TestStandbyWithOtherFramesWaitsForAKeyframe(t *testing.T) {
 	t.Parallel()

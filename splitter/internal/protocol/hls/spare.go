@@ -234,7 +234,7 @@ func (o *feedOutput) updateSpare(s *spare, window *hls.Muxer) {
 func canPromote(standby localProvider, window *hls.Muxer) bool {
 	standby.work()
 	m := standby.muxers()[0]
-	return m.HasSeam() && m.Matches(window)
+	return m.HasSeam() && m.Matches(window) && m.HasOpenKeyframes(window)
 }
 
 // copiedFile returns a media file of the spare's copy, or nil.
