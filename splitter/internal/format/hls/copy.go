@@ -84,6 +84,7 @@ func (m *Muxer) Checkpoint(copied Progress) (c *Muxer) {
 		c = member.since(copied[member.ID()])
 		if m.ladder != nil {
 			l.add(c)
+			l.SetAligned(m.ladder.IsAligned())
 		}
 	}
 	return c

@@ -35,6 +35,7 @@ type Ladder struct {
 	discontinuity int64         // the sequence number of segments from resumedAt on
 	resumedAt     time.Duration
 	isResuming    bool // Resume has made the ladder, and it has had no fragment yet
+	wasAligned    bool // Resume has made it from an aligned ladder
 	clock         timeline.Mapper
 }
 
@@ -245,6 +246,7 @@ func (l *Ladder) Resume(o Options) (next *Ladder, start time.Duration) {
 			next.clock.Continue(successor.open().start, successor.open().dates)
 		}
 	}
+	next.wasAligned = l.IsAligned()
 	next.end, next.resumedAt, next.isResuming = start, start, true
 	next.Open()
 	return next, start

@@ -19,6 +19,8 @@ type Seam struct {
 	IsFound bool
 	Offset  time.Duration // moves the flow's times to the muxer's timeline
 	GOP     time.Duration // the longer of the muxer's last two
+	// IsAligned says that the muxer's keyframes have been those of the other renditions of its ladder.
+	IsAligned bool
 
 	track     media.Track
 	keys      []media.Frame  // the last of each part, newest first, back to one that the flow must have had
@@ -38,6 +40,7 @@ func (m *Muxer) Seam(t media.Track) Seam {
 		return s
 	}
 	s.end, s.GOP = m.End(), max(m.gops[0], m.gops[1])
+	s.IsAligned = m.ladder != nil && m.ladder.wasAligned
 	for _, g := range slices.Backward(m.segments) {
 		for _, p := range slices.Backward(g.parts) {
 			key, pts := g.init.SplitTracks(p.bytes)[0].LastKey()

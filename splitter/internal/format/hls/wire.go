@@ -39,6 +39,7 @@ type (
 		Splices                       spliceState
 		Name                          string // in its ladder
 		Followers                     int
+		IsAligned                     bool   `json:",omitempty"` // its ladder is
 		Served                        *int64 `json:",omitempty"` // nil if it may be all that was listed
 		// Oldest is set in a Checkpoint, which lacks the segments and parts that the reader has. It is the number of the
 		// window's first segment.
@@ -102,7 +103,7 @@ func (m *Muxer) write(w io.Writer, followers int) (int64, error) {
 		FramesPerPart: m.framesPerPart, ExpectedFrames: m.expectedFrames, Inits: map[int]*mp4.InitSegment{},
 		Peak: m.rates.total(), FrameRate: m.rates.frameRate,
 		Cues: m.cues.cues, Splices: m.splices, Name: m.name, Followers: followers, Oldest: m.oldest,
-		Served: new(m.served.Load()),
+		Served: new(m.served.Load()), IsAligned: m.ladder != nil && m.ladder.IsAligned(),
 	}
 	if m.tag != "" {
 		head.ID += "-" + m.tag
@@ -183,6 +184,7 @@ func ReadCopy(r io.Reader, o Options, last *Muxer) (*Muxer, error) {
 		}
 		if m.name != "" {
 			l.add(m)
+			l.SetAligned(head.IsAligned)
 		}
 		m.isSealed = true
 		m.publish()

@@ -830,6 +830,31 @@ func TestHandover(t *testing.T) {
 	})
 }
 
+// The feeds have bridged a switch of the encoder differently, so their only GOP since then has different lengths.
+func TestHandoverAfterASwitchKeepsTheAlignment(t *testing.T) {
+	for gop, want := range map[int]bool{50: true, 35: false} {
+		synctest.Test(t, func(t *testing.T) {
+			first, second := &encoder{gop: 50, hasAudio: true}, &encoder{gop: gop, base: 999}
+			s := newStudio(t, false, first, second)
+			s.play(7400 * time.Millisecond)
+			second.timestamp = func(frame int) int { return frame*3600 + 2700 }
+			s.play(2200 * time.Millisecond)
+			s.stop()
+			var wire bytes.Buffer
+			_, err := s.hls.Seal().WriteTo(&wire)
+			proxytest.Must(t, err)
+			sealed, err := hls.Read(&wire, hls.Options{})
+			proxytest.Must(t, err)
+			s.start(sealed.Ladder().Resume(hls.Options{}))
+			s.play(8 * time.Second)
+			if s.hls.IsAligned() != want {
+				t.Errorf("with GOPs of 50 and %d frames, the ladder is aligned: %t", gop, !want)
+			}
+			s.requireCount(s.playlist("video-1")+s.playlist("video-2"), "#EXT-X-DISCONTINUITY\n", 0)
+		})
+	}
+}
+
 func TestReplacementRepeatsNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStudio(t, false, &encoder{gop: 25, hasAudio: true}, &encoder{gop: 25})

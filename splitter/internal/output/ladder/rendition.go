@@ -282,8 +282,8 @@ func (p *probe) cadence() hls.Cadence {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	c := hls.Cadence{Frame: max((p.end-p.first)/time.Duration(p.frames), time.Millisecond), GOP: p.gop}
-	if c.GOP == 0 && p.seam.IsFound {
-		c.GOP = min(p.seam.GOP, maxProbe)
+	if p.seam.IsFound { // the probe may have seen only a GOP that a switch has cut short
+		c.GOP = max(c.GOP, min(p.seam.GOP, maxProbe))
 	}
 	if c.GOP == 0 {
 		c.GOP = maxProbe

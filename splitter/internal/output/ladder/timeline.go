@@ -93,8 +93,13 @@ func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock 
 		frame: p.cadence().Frame,
 	}
 	offset := t.estimate(p)
+	// Keyframes cannot show the alignment just after a switch of the encoder, which each feed bridges in its own way.
+	isInherited := t.isSeamless && p.seam.IsFound && p.seam.IsAligned
 	if matched, ok := t.matchSibling(p, offset, s); ok {
-		offset, c.hasSibling, s.hasSibling = matched, true, true
+		c.hasSibling, s.hasSibling = true, true
+		if !isInherited {
+			offset = matched
+		}
 	}
 	newest := keyframe{p.keys[1] + offset, p.flow.SourceTimeOf(p.keys[1])}
 	step, hasSource := t.stepBySource(newest)
@@ -103,7 +108,7 @@ func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock 
 		offset += step
 	case !t.isCurrent(p, offset):
 		t.keyframes, t.gop = nil, p.cadence().GOP
-	default:
+	case !isInherited:
 		step, c.isAligned = t.align(p, offset)
 		if c.isAligned {
 			offset += step
