@@ -143,6 +143,22 @@ func (a *audioPackager) detachSupplier() {
 	}
 }
 
+// padLostSource extends the audio with silence to the end of the video, if the supplier has lost its source. The last
+// audio that an encoder sends is up to 0.3 s older than its video, and hls.js can stay stalled at a hole of that size
+// before a discontinuity. The audio of a source that merely pauses, or that another process takes over, is yet to come.
+func (a *audioPackager) padLostSource() {
+	r := a.supplier
+	if r == nil || r.member.Stage.Feed.State() != live.Away || r.member.Stage.Feed.IsLeaving() {
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if len(a.ends) > 0 && !r.clock.isLost.Load() {
+		a.packager.PadAudio(r.clock.videoEnd())
+		a.packager.Finish()
+	}
+}
+
 // An audioSink passes the frames of one supplier to the packager.
 type audioSink struct {
 	media.PlainSink

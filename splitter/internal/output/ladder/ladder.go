@@ -158,6 +158,7 @@ func (p *Packager) Pause() {
 		}
 	}
 	if a := p.audio; a != nil {
+		a.padLostSource()
 		a.muxer.Add(a.chain.take()...)
 	}
 	for _, m := range p.Ladder.Members() {

@@ -516,6 +516,37 @@ func TestOutageOfAllRenditions(t *testing.T) {
 	})
 }
 
+// An encoder's audio lags behind its video. hls.js can stay stalled at the hole that this leaves before an outage.
+func TestAudioEndsWithTheVideo(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		isLost  bool
+		lacking time.Duration
+	}{
+		{"the source is lost", true, 0},
+		{"the source pauses, and its audio is yet to come", false, 7 * frameInterval},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50})
+				s.play(8 * time.Second)
+				s.encoders[0].isMute = true
+				s.play(7 * frameInterval)
+				if c.isLost {
+					s.encoders[0].feed.MarkAway()
+				}
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				s.packager.Pause()
+				lacking := s.hls.Member("video-1", 0).End() - s.hls.Member(hls.AudioMember, 0).End()
+				if (lacking - c.lacking).Abs() > frameInterval {
+					t.Errorf("the audio ends %v before the video, want %v", lacking, c.lacking)
+				}
+			})
+		})
+	}
+}
+
 // A multitrack encoder that restarts soon repeats timestamps that the ladder has had.
 func TestOneClockRestarts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -77,6 +77,11 @@ func (c *renditionClock) isValidAt(pts time.Duration) bool {
 	return isChecked && !c.isLost.Load()
 }
 
+// videoEnd returns the time on the timeline up to which the rendition's video can be presented.
+func (c *renditionClock) videoEnd() time.Duration {
+	return time.Duration(c.checked.Load()+c.offset.Load()) + c.frame
+}
+
 // move returns a copy of a frame with its times on the timeline.
 func (c *renditionClock) move(f *media.Frame) media.Frame {
 	moved, offset := *f, time.Duration(c.offset.Load())
