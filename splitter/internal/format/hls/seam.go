@@ -18,7 +18,7 @@ type Seam struct {
 	media.PlainSink
 	IsFound bool
 	Offset  time.Duration // moves the flow's times to the muxer's timeline
-	GOP     time.Duration // the longer of the muxer's last two
+	GOP     time.Duration // see Muxer.recentGOP
 	// IsAligned says that the muxer's keyframes have been those of the other renditions of its ladder.
 	IsAligned bool
 
@@ -39,7 +39,7 @@ func (m *Muxer) Seam(t media.Track) Seam {
 	if wouldLackKey && !m.opt.IsRecorded {
 		return s
 	}
-	s.end, s.GOP = m.End(), max(m.gops[0], m.gops[1])
+	s.end, s.GOP = m.End(), m.recentGOP()
 	s.IsAligned = m.ladder != nil && m.ladder.wasAligned
 	for _, g := range slices.Backward(m.segments) {
 		for _, p := range slices.Backward(g.parts) {

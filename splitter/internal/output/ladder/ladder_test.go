@@ -107,7 +107,17 @@ type studio struct {
 }
 
 func newStudio(t *testing.T, hasOneClock bool, encoders ...*encoder) *studio {
-	s, l := &studio{t: t, encoders: encoders}, &live.Ladder{HasOneClock: hasOneClock}
+	s := &studio{t: t, encoders: encoders}
+	openFeeds(t, hasOneClock, encoders)
+	s.play(5 * time.Second)
+	s.start(hls.NewLadder(hls.Options{}), 0)
+	t.Cleanup(s.stop)
+	return s
+}
+
+// openFeeds gives each encoder a new feed.
+func openFeeds(t *testing.T, hasOneClock bool, encoders []*encoder) {
+	l := &live.Ladder{HasOneClock: hasOneClock}
 	feeds := livetest.NewRegistry(t, live.RegistryConfig{Pull: func(ctx context.Context, f *live.Feed) error {
 		text := proxytest.SDPHead + videoSDP + fmt.Sprintf("b=AS:%d\n", encoders[f.Path[1]-'0'].kbps)
 		if encoders[f.Path[1]-'0'].hasAudio {
@@ -130,10 +140,6 @@ func newStudio(t *testing.T, hasOneClock bool, encoders ...*encoder) *studio {
 		l.Renditions = append(l.Renditions, live.Rendition{Key: key})
 	}
 	encoders[0].feed.SetLadder(l)
-	s.play(5 * time.Second)
-	s.start(hls.NewLadder(hls.Options{}), 0)
-	t.Cleanup(s.stop)
-	return s
 }
 
 func (s *studio) start(l *hls.Ladder, at time.Duration) {
@@ -149,10 +155,23 @@ func (s *studio) start(l *hls.Ladder, at time.Duration) {
 
 func (s *studio) stop() {
 	s.mu.Lock()
-	s.packager.Close()
+	if s.packager != nil {
+		s.packager.Close()
+	}
 	s.packager = nil
 	s.mu.Unlock()
 	s.pulls.Wait()
+}
+
+// handOver makes a new packager continue the window, as another process would.
+func (s *studio) handOver() {
+	s.stop()
+	var wire bytes.Buffer
+	_, err := s.hls.Seal().WriteTo(&wire)
+	proxytest.Must(s.t, err)
+	sealed, err := hls.Read(&wire, hls.Options{})
+	proxytest.Must(s.t, err)
+	s.start(sealed.Ladder().Resume(hls.Options{}))
 }
 
 func (s *studio) Abort(err error) { s.t.Error(err) }
@@ -870,19 +889,52 @@ func TestHandoverAfterASwitchKeepsTheAlignment(t *testing.T) {
 			s.play(7400 * time.Millisecond)
 			second.timestamp = func(frame int) int { return frame*3600 + 2700 }
 			s.play(2200 * time.Millisecond)
-			s.stop()
-			var wire bytes.Buffer
-			_, err := s.hls.Seal().WriteTo(&wire)
-			proxytest.Must(t, err)
-			sealed, err := hls.Read(&wire, hls.Options{})
-			proxytest.Must(t, err)
-			s.start(sealed.Ladder().Resume(hls.Options{}))
+			s.handOver()
 			s.play(8 * time.Second)
 			if s.hls.IsAligned() != want {
 				t.Errorf("with GOPs of 50 and %d frames, the ladder is aligned: %t", gop, !want)
 			}
 			s.requireCount(s.playlist("video-1")+s.playlist("video-2"), "#EXT-X-DISCONTINUITY\n", 0)
 		})
+	}
+}
+
+// A successor may start with one keyframe of each rendition, and those of unaligned renditions may coincide.
+// GOPs of which one is a multiple of the other are left out: they count as aligned only if the shorter starts first.
+func TestHandoverKeepsTheGOPsAndTheAlignment(t *testing.T) {
+	for _, c := range []struct{ first, second, phase int }{
+		{50, 50, 0}, {100, 100, 0}, {50, 75, 0}, {75, 50, 0}, {50, 50, 25},
+	} {
+		for after := time.Duration(0); after < 12*time.Second; after += 700 * time.Millisecond {
+			t.Run(fmt.Sprint(c, after), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					first, second := &encoder{gop: c.first, hasAudio: true}, &encoder{gop: c.second, phase: c.phase}
+					newStudio(t, false, first, second).requireSameAfterHandover(after)
+				})
+			})
+		}
+	}
+}
+
+// requireSameAfterHandover hands the ladder to a process whose feeds start with their cached GOPs.
+func (s *studio) requireSameAfterHandover(after time.Duration) {
+	for !s.hls.IsOpen() {
+		s.play(frameInterval)
+	}
+	s.play(after)
+	before, wasAligned := s.packager.Status(), s.hls.IsAligned()
+	openFeeds(s.t, false, s.encoders)
+	s.t.Cleanup(s.stop) // before the new feeds end
+	for _, e := range s.encoders {
+		for tick := s.tick - 1 - (s.tick-1-e.phase)%e.gop; tick < s.tick; tick++ {
+			e.send(tick)
+		}
+	}
+	s.handOver()
+	s.play(8 * time.Second)
+	now := s.packager.Status()
+	if s.hls.IsAligned() != wasAligned || now[0].GOP != before[0].GOP || now[1].GOP != before[1].GOP {
+		s.t.Errorf("the status was %+v, and is %+v", before, now)
 	}
 }
 

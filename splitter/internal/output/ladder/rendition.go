@@ -263,6 +263,15 @@ func (p *probe) WriteFrame(f *media.Frame) {
 	}
 }
 
+// previousKey returns the PTS of the keyframe before the last. A probe that has found its seam may have had only one,
+// which cannot show whether renditions are aligned.
+func (p *probe) previousKey() time.Duration {
+	if p.gop == 0 && p.seam.IsFound {
+		return p.keys[1] - p.seam.GOP
+	}
+	return p.keys[0]
+}
+
 func (p *probe) wasAligned() bool { return p.lost != nil && p.lost.isAligned }
 
 func (p *probe) isEmpty() bool {

@@ -125,7 +125,7 @@ func (t *timeline) join(p *probe, hasOneClock bool, s *sibling) *renditionClock 
 
 // isCurrent reports whether another rendition has delivered a keyframe at about the time of the probe.
 func (t *timeline) isCurrent(p *probe, offset time.Duration) bool {
-	expected := p.keys[0] + offset - max(0, t.gop-p.cadence().GOP) - maxLatencyDifference
+	expected := p.previousKey() + offset - max(0, t.gop-p.cadence().GOP) - maxLatencyDifference
 	return len(t.keyframes) > 0 && t.keyframes[len(t.keyframes)-1].at >= expected
 }
 
@@ -141,7 +141,7 @@ func (t *timeline) fits(p *probe, offset time.Duration) bool {
 // align returns the correction of an offset that puts a rendition's keyframes on the known ones, if there is one.
 func (t *timeline) align(p *probe, offset time.Duration) (step time.Duration, ok bool) {
 	step = t.stepToKeyframe(p.keys[1] + offset)
-	drift := step - t.stepToKeyframe(p.keys[0]+offset)
+	drift := step - t.stepToKeyframe(p.previousKey()+offset)
 	isPredicted := p.keys[1]+offset+step > t.keyframes[len(t.keyframes)-1].at
 	if isPredicted && p.wasAligned() && drift.Abs() < p.lost.frame*3/4 { // GOPs vary, as where a file is looped
 		step, drift = step-drift, 0
