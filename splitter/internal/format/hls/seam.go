@@ -2,6 +2,7 @@ package hls
 
 import (
 	"bytes"
+	"cmp"
 	"slices"
 	"time"
 
@@ -18,7 +19,7 @@ type Seam struct {
 	media.PlainSink
 	IsFound bool
 	Offset  time.Duration // moves the flow's times to the muxer's timeline
-	GOP     time.Duration // see Muxer.recentGOP
+	GOP     time.Duration // the muxer's recentGOP, or the shorter of its last two if neither fits in a segment
 	// IsAligned says that the muxer's keyframes have been those of the other renditions of its ladder.
 	IsAligned bool
 
@@ -39,7 +40,7 @@ func (m *Muxer) Seam(t media.Track) Seam {
 	if wouldLackKey && !m.opt.IsRecorded {
 		return s
 	}
-	s.end, s.GOP = m.End(), m.recentGOP()
+	s.end, s.GOP = m.End(), cmp.Or(m.recentGOP(), min(m.gops[0], m.gops[1]))
 	s.IsAligned = m.ladder != nil && m.ladder.wasAligned
 	for _, g := range slices.Backward(m.segments) {
 		for _, p := range slices.Backward(g.parts) {
