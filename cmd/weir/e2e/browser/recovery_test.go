@@ -211,8 +211,16 @@ func TestEmbeddedPlayerShowsALostSignal(t *testing.T) {
 	const isBadgeVisible = "state.checkVisibility({ opacityProperty: true })"
 	edge := startShowEdge(t)
 	edge.publish(1)
+	// The test holds a WebSocket's messages. A page whose WebSocket comes before the encoder may fall back to HTTP.
+	proxytest.WaitFor(t, "the stream", func() bool {
+		res, err := http.Get(edge.http + "/live/show/live.mp4")
+		proxytest.Must(t, err)
+		res.Body.Close()
+		return res.StatusCode == http.StatusOK
+	})
 	b := openPlayer(t, edge.http+"/live/show/?embed", faultScript+"; away = false")
 	b.awaitPlayback(isLive + " && !" + isBadgeVisible)
+	b.want("sockets.at(-1).readyState === WebSocket.OPEN")
 	b.run("window.deliver = sockets.at(-1).onmessage; window.held = []; sockets.at(-1).onmessage = e => held.push(e)")
 	b.waitUntil("state.textContent === 'no signal' && " + isBadgeVisible)
 	b.run("held.forEach(deliver); sockets.at(-1).onmessage = deliver")
