@@ -916,13 +916,22 @@ func TestHandoverKeepsTheGOPsAndTheAlignment(t *testing.T) {
 	}
 }
 
-// requireSameAfterHandover hands the ladder to a process whose feeds start with their cached GOPs.
 func (s *studio) requireSameAfterHandover(after time.Duration) {
 	for !s.hls.IsOpen() {
 		s.play(frameInterval)
 	}
 	s.play(after)
 	before, wasAligned := s.packager.Status(), s.hls.IsAligned()
+	s.handOverToNewFeeds()
+	s.play(8 * time.Second)
+	now := s.packager.Status()
+	if s.hls.IsAligned() != wasAligned || now[0].GOP != before[0].GOP || now[1].GOP != before[1].GOP {
+		s.t.Errorf("the status was %+v, and is %+v", before, now)
+	}
+}
+
+// handOverToNewFeeds hands the ladder to a process whose feeds start with their cached GOPs.
+func (s *studio) handOverToNewFeeds() {
 	openFeeds(s.t, false, s.encoders)
 	s.t.Cleanup(s.stop) // before the new feeds end
 	for _, e := range s.encoders {
@@ -931,11 +940,20 @@ func (s *studio) requireSameAfterHandover(after time.Duration) {
 		}
 	}
 	s.handOver()
-	s.play(8 * time.Second)
-	now := s.packager.Status()
-	if s.hls.IsAligned() != wasAligned || now[0].GOP != before[0].GOP || now[1].GOP != before[1].GOP {
-		s.t.Errorf("the status was %+v, and is %+v", before, now)
-	}
+}
+
+func TestHandoverKnowsAGOPThatExceedsTheTarget(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50})
+		s.play(6 * time.Second)
+		s.encoders[1].gop = 100
+		s.play(14 * time.Second)
+		s.handOverToNewFeeds()
+		s.play(8 * time.Second)
+		if gop := s.packager.Status()[1].GOP; gop != 4*time.Second {
+			t.Errorf("the GOP is %v, want 4s", gop)
+		}
+	})
 }
 
 func TestReplacementRepeatsNothing(t *testing.T) {
