@@ -70,8 +70,8 @@ type handoverState struct {
 	// cutoff is the arrival time of the last frame that an earlier packager may have published. A packager that cannot
 	// continue its window starts after that, and not with the feed's history.
 	cutoff time.Time
-	// unlisted is the position at which the playlist of an earlier packager ends, if that is known exactly.
-	unlisted position
+	// unlisted is where the playlist of an earlier packager ends, if that is known exactly.
+	unlisted playlistEnd
 	// seen is the highest PlaylistContinuity.Number that players have had here or at a peer.
 	seen int64
 	// follows is the highest PlaylistContinuity.Number of another packager whose players can follow the local backend's

@@ -359,7 +359,7 @@ func (o *feedOutput) adoptContinuity(h http.Header) {
 	if age, err := time.ParseDuration(h.Get(cutoffHeader)); err == nil {
 		o.mu.Lock()
 		o.advanceCutoff(time.Now().Add(-max(age, 0)))
-		if unlisted := parsePosition(h.Get(unlistedHeader)); unlisted.number > o.unlisted.number {
+		if unlisted := parsePlaylistEnd(h); unlisted.number > o.unlisted.number {
 			o.unlisted = unlisted
 		}
 		o.mu.Unlock()

@@ -35,7 +35,7 @@ type peerSegmentProvider struct {
 	stop     context.CancelFunc
 	requests *sync.WaitGroup // owned by the output
 	cutoff   time.Time       // see handoverState
-	unlisted position        // likewise
+	unlisted playlistEnd     // likewise
 	isEnded  bool            // it belongs to an endedStream
 
 	reading   atomic.Int64 // bytes reserved for the responses that are being read
@@ -215,7 +215,7 @@ func (pp *peerSegmentProvider) get(ctx context.Context, name, directives string)
 		req.Header.Set(seenHeader, strconv.FormatInt(known.seen, 10))
 	}
 	if pp.unlisted.number > 0 && !known.hasResponded {
-		req.Header.Set(unlistedHeader, pp.unlisted.String())
+		pp.unlisted.addTo(req.Header)
 	}
 	if pp.isEnded {
 		req.Header.Set(endedHeader, "1")

@@ -20,7 +20,8 @@ const (
 	// openHeader, in a response to a peer, has the ages of the two times of hls.OpenSegment as Go durations, and then its
 	// position.
 	openHeader = "Weir-Open-Segment"
-	// partsHeader accompanies openHeader while players load parts. They have nearly all frames of the open segment.
+	// partsHeader accompanies openHeader and unlistedHeader while players load parts. They have nearly all frames of the
+	// open segment.
 	partsHeader = "Weir-Parts"
 	// unlistedHeader, in a request, has the sender's handoverState.unlisted.
 	unlistedHeader = "Weir-Unlisted"
@@ -62,6 +63,32 @@ func parsePosition(text string) position {
 	return position{int64(number), start}
 }
 
+// A playlistEnd is the position of the first segment of which no player has media. The zero value is unknown.
+type playlistEnd struct {
+	position
+	hasParts bool // see partsHeader
+}
+
+func parsePlaylistEnd(h http.Header) playlistEnd {
+	return playlistEnd{parsePosition(h.Get(unlistedHeader)), h.Get(partsHeader) != ""}
+}
+
+func (e playlistEnd) addTo(h http.Header) {
+	h.Set(unlistedHeader, e.String())
+	if e.hasParts {
+		h.Set(partsHeader, "1")
+	}
+}
+
+// nextNumber returns the PlaylistContinuity.Number of the playlist that ends there. That counts the open segment, even
+// if no player has loaded its parts.
+func (e playlistEnd) nextNumber() int64 {
+	if e.hasParts {
+		return e.number
+	}
+	return e.number + 1
+}
+
 // A listing is what the responses of a packaging edge have said about its playlist.
 type listing struct {
 	hasResponded bool
@@ -90,13 +117,13 @@ func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.T
 // endsAtSegment reports whether the media that players have had is known to end with a whole segment.
 func (l listing) endsAtSegment() bool { return !l.start.IsZero() && !l.hasParts }
 
-// end returns the cutoff for the edge's stand-in, and the position of the first segment of which no player has media,
-// if that is known. The edge has had frames until lastFrame. lastKey is zero without video.
-func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted position) {
+// end returns the cutoff for the edge's stand-in, and where its playlist ends. The edge has had frames until lastFrame.
+// lastKey is zero without video.
+func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted playlistEnd) {
 	if l.start.IsZero() {
-		return lastFrame, position{}
+		return lastFrame, playlistEnd{}
 	}
-	cutoff, unlisted = l.endOfSegments(lastFrame, lastKey), l.open
+	cutoff, unlisted = l.endOfSegments(lastFrame, lastKey), playlistEnd{l.open, l.hasParts}
 	if cutoff.After(l.start) {
 		unlisted.number += max(1, int64(cutoff.Sub(l.start).Round(l.target)/l.target))
 	}
@@ -105,7 +132,7 @@ func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted p
 		unlisted.number++
 	}
 	if l.open.number == 0 {
-		return cutoff, position{}
+		return cutoff, playlistEnd{}
 	}
 	unlisted.start += max(cutoff.Sub(l.start), 0)
 	return cutoff, unlisted
@@ -292,9 +319,9 @@ func (o *feedOutput) startCold(opt hls.Options, previous []*hls.Muxer, now time.
 		o.follows = state.Number
 	case len(previous) == 0 && o.unlisted.number >= state.Number-1:
 		// hls.js places a playlist by its first number, and stalls at the hole that a jump leaves.
-		state.Number, o.follows = o.unlisted.number, max(o.follows, o.unlisted.number)
+		state.Number, o.follows = o.unlisted.number, max(o.follows, o.unlisted.nextNumber())
 	default:
-		o.unlisted = position{}
+		o.unlisted = playlistEnd{}
 	}
 	if isWindowLost {
 		o.cfg.Feeds.Metrics.CountPackagerChange(false)

@@ -279,6 +279,46 @@ func TestColdStartContinuesNumbersAndTimestamps(t *testing.T) {
 	f("a player loads parts", loadPart, 1)
 }
 
+// The old packager has a player of its own, whose playlist is newer than the last one that the stand-in has fetched.
+func TestStandInKeepsAPlaylistThatAllPlayersCanFollow(t *testing.T) {
+	const failsAt = 730
+	f := func(name string, load func(*testing.T, *feedOutput), cutOffFor int, wantsKept bool) {
+		synctest.Test(t, func(t *testing.T) {
+			o, e := newPeerOfPackager(t)
+			playAll(460, failsAt-100, o, e.out)
+			load(t, e.out)
+			textOf(t, o, indexName)
+			playAll(failsAt-100, failsAt, o, e.out)
+			e.hasFailed.Store(true)
+			o.feed.Flow.SourceLost()
+			playAll(failsAt, failsAt+cutOffFor, o, e.out)
+			load(t, e.out)
+			playAll(failsAt+cutOffFor, 1000, o)
+			standIn := muxerOf(o)
+			e.hasFailed.Store(false)
+			playAll(1000, 1150, o)
+			if isKept := muxerOf(o) == standIn; isKept != wantsKept {
+				t.Errorf("%s: the stand-in has kept its playlist: %t", name, isKept)
+			}
+		})
+	}
+	reload := func(t *testing.T, o *feedOutput) { textOf(t, o, plainPlaylist) }
+	f("it has segments", reload, 0, true)
+	f("it has parts", loadPart, 0, true)
+	f("it has the stand-in's first segment", reload, 100, false)
+	f("it has parts of that", loadPart, 100, false)
+}
+
+func TestPlaylistEndReachesAThirdEdge(t *testing.T) {
+	for _, hasParts := range []bool{false, true} {
+		h, want := http.Header{}, playlistEnd{position{7, time.Second}, hasParts}
+		want.addTo(h)
+		if got := parsePlaylistEnd(h); got != want {
+			t.Errorf("got %#v, want %#v", got, want)
+		}
+	}
+}
+
 // Sealing turns the first frames of a recording into a window, although no player has seen them.
 func TestPackagerKeepsItsPlaylistAfterAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
