@@ -35,6 +35,8 @@ const (
 	keyframeMargin = 200 * time.Millisecond
 	// gridTolerance is how early a keyframe may seem to be, and still count as having ended a segment.
 	gridTolerance = 50 * time.Millisecond
+	// maxMemberDelay is how long after the keyframe of a ladder's video its other muxers have begun their next segments.
+	maxMemberDelay = time.Second
 	// partTTL is how long after a request for a part a stream counts as having low-latency players.
 	partTTL = 3 * time.Second
 	// takeoverTimeout is how long after the cutoff players may still be playing. Later, the next number is in
@@ -96,11 +98,12 @@ type listing struct {
 	start, due   time.Time // see hls.OpenSegment; zero if unknown
 	open         position
 	target       time.Duration
-	hasParts     bool // see partsHeader
+	hasParts     bool  // see partsHeader
+	lead         int64 // how far the numbers of a ladder's other muxers are ahead of that of open
 }
 
 func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
-	*l = listing{hasResponded: true, seen: max(l.seen, state.Number), hasParts: h.Get(partsHeader) != ""}
+	*l = listing{hasResponded: true, seen: max(l.seen, state.Number), hasParts: h.Get(partsHeader) != "", lead: l.lead}
 	l.target = max(time.Duration(state.Segment)*time.Second, gridInterval)
 	first, rest, _ := strings.Cut(h.Get(openHeader), " ")
 	second, rest, _ := strings.Cut(rest, " ")
@@ -111,6 +114,9 @@ func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.T
 	if due, err := time.ParseDuration(second); err == nil {
 		l.start, l.due = now.Add(-max(start, 0)), now.Add(-due)
 		l.open = parsePosition(rest)
+	}
+	if l.open.number > 0 && start >= maxMemberDelay {
+		l.lead = max(state.Number-1-l.open.number, 0)
 	}
 }
 
@@ -127,6 +133,7 @@ func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted p
 	if cutoff.After(l.start) {
 		unlisted.number += max(1, int64(cutoff.Sub(l.start).Round(l.target)/l.target))
 	}
+	unlisted.number += l.lead
 	if l.hasParts {
 		cutoff = lastFrame
 		unlisted.number++

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
@@ -44,6 +45,31 @@ func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
 	f("a GOP of 5 s", "0s -1s", 4900*ms, 0, -keyframeMargin)
 	f("an older edge", "", 1400*ms, 1000*ms, 1400*ms)
 	f("an invalid header", "0s x", 1400*ms, 1000*ms, 1400*ms)
+}
+
+// The audio of a ladder may have higher numbers than its video, and begins each segment a little later.
+func TestColdStartOfALadderRepeatsNoNumber(t *testing.T) {
+	type response struct {
+		age         time.Duration // of the video's open segment
+		video, next int64         // its number, and hls.Ladder.Continuity
+	}
+	f := func(name string, want int64, responses ...response) {
+		t.Helper()
+		var l listing
+		now := time.Now()
+		for _, r := range responses {
+			header := fmt.Sprint(r.age, " ", r.age-gridInterval, " ", position{r.video, time.Minute})
+			l.update(http.Header{openHeader: {header}}, hls.PlaylistContinuity{Number: r.next}, now)
+		}
+		if _, got := l.end(now, l.start); got.number != want {
+			t.Errorf("%s: the first number is %d, want %d", name, got.number, want)
+		}
+	}
+	const early, late = 500 * time.Millisecond, 1500 * time.Millisecond
+	f("the numbers are equal", 8, response{late, 7, 8}, response{early, 8, 9})
+	f("the audio is ahead", 8, response{late, 7, 9})
+	f("it is about to be ahead again", 9, response{late, 7, 9}, response{early, 8, 9})
+	f("another rendition was once early", 8, response{late, 7, 9}, response{late, 8, 9})
 }
 
 // A packagingEdge is an upstream with one other edge, which has an older claim.
