@@ -346,6 +346,43 @@ func TestLadderContinuesAtAnotherHolder(t *testing.T) {
 	}
 }
 
+// Without a spare, the stand-in has the history of only one rendition, and its players wait for the other.
+func TestLadderStaysWithAPackagerThatReturnsInTime(t *testing.T) {
+	var kept, moved int
+	for stall := time.Second; stall < 5*time.Second; stall += 430 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			c := newSimCluster(t, 0)
+			c.members, c.hasNoSpares = []string{"/main", "/sub"}, true
+			packager := c.add("packager")
+			readBody(t, packager.get(t, "/cam/index.m3u8"))
+			player, stop := c.startPlayer(c.add("other"))
+			defer stop()
+			player.maySkip.Store(true)
+			time.Sleep(time.Until(c.began.Add(15500 * time.Millisecond)))
+			packager.cutOff(true)
+			time.Sleep(500 * time.Millisecond) // for the reload in progress
+			played := player.played.Load()
+			time.Sleep(stall - 500*time.Millisecond)
+			packager.cutOff(false)
+			time.Sleep(10 * time.Millisecond)
+			isWaiting := player.played.Load() == played
+			c.settle("stall", time.Now(), player)
+			stop()
+			switch {
+			case !isWaiting:
+				moved++
+			case player.breaks > 0:
+				t.Errorf("a stall of %v ends in a discontinuity, although the player was still waiting", stall)
+			default:
+				kept++
+			}
+		})
+	}
+	if kept == 0 || moved == 0 {
+		t.Errorf("the packager has kept the stream after %d stalls, and lost it after %d", kept, moved)
+	}
+}
+
 // While a duplicate pull moves to the older one, that one loses the camera and moves to the duplicate.
 func TestEdgesDoNotKeepPullingFromEachOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -27,17 +27,18 @@ import (
 // A simCluster is a camera and a cluster of edges on pipes, for use under synctest. The newest edge owns every path,
 // so each edge that joins changes the owner.
 type simCluster struct {
-	t          *testing.T
-	origin     scriptedOrigin
-	began      time.Time
-	members    []string      // of the ladder /cam for new edges; nil if that is the camera's stream
-	timeshift  string        // the value of -timeshift for new edges
-	hasReplica bool          // the camera seems to have one, so that a dial may avoid a server
-	hasSpeech  bool          // each audio frame ends with its number
-	export     string        // that of -timeshift.export
-	publish    string        // that of -publish
-	ignore     string        // that of -cache.ignore-query
-	dialDelay  time.Duration // of a pull from another edge
+	t           *testing.T
+	origin      scriptedOrigin
+	began       time.Time
+	members     []string      // of the ladder /cam for new edges; nil if that is the camera's stream
+	timeshift   string        // the value of -timeshift for new edges
+	hasReplica  bool          // the camera seems to have one, so that a dial may avoid a server
+	hasSpeech   bool          // each audio frame ends with its number
+	export      string        // that of -timeshift.export
+	publish     string        // that of -publish
+	ignore      string        // that of -cache.ignore-query
+	hasNoSpares bool          // requests for a copy fail
+	dialDelay   time.Duration // of a pull from another edge
 
 	mu             sync.Mutex // guards the fields below, and those of the edges
 	edges          []*simEdge
@@ -282,6 +283,9 @@ func (e *simEdge) Fetch(*http.Request, proxy.FetchOptions) (*http.Response, erro
 
 // AskEdge implements proxy.PeerRequester.
 func (e *simEdge) AskEdge(edge string, req *http.Request) (*http.Response, error) {
+	if e.c.hasNoSpares && strings.HasSuffix(req.URL.Path, "/weir_copy") {
+		return nil, errors.ErrUnsupported
+	}
 	req = req.Clone(req.Context())
 	req.URL.Scheme, req.URL.Host = "http", "edge"
 	t := &http.Transport{DisableKeepAlives: true}

@@ -40,10 +40,18 @@ func (p *ladderProvider) edge() string { return "" }
 
 func (p *ladderProvider) local() localProvider               { return p }
 func (p *ladderProvider) continuity() hls.PlaylistContinuity { return p.hls.Continuity() }
-func (p *ladderProvider) muxers() []*hls.Muxer               { return p.hls.Members() }
 func (p *ladderProvider) pause()                             { p.packager.Pause() }
 func (p *ladderProvider) finalMPD() manifestFunc             { return p.dash.FinalManifest }
 func (p *ladderProvider) isSealed() bool                     { return p.sealed }
+
+// muxers returns none while a stand-in's players still wait for a rendition. If the failed packager returns in that
+// time, it keeps the stream and the recording, and has the frames that this edge has missed.
+func (p *ladderProvider) muxers() []*hls.Muxer {
+	if p.packager.IsStandIn && !p.hls.IsOpen() {
+		return nil
+	}
+	return p.hls.Members()
+}
 
 func (p *ladderProvider) promote(window *hls.Muxer) { p.hls.Members()[0].Promote(window) }
 
