@@ -25,8 +25,8 @@ ROW = 96  # pixels
 RATE = {"video": 25, "audio": 48000 / 1024}  # frames per second of every test stream
 
 # PyGObject creates a class on first use. If the video and audio threads do that at once, the surviving class has no
-# methods, so create them here.
-Gst.Segment, Gst.Event, Gst.Buffer, Gst.EventType.SEGMENT  # noqa: B018
+# methods, or one thread sees an enumeration without members and loses its first frames. So create them here.
+Gst.Segment, Gst.Event, Gst.Buffer, Gst.EventType.SEGMENT, Gst.Format.TIME  # noqa: B018
 
 
 class Play:
