@@ -215,6 +215,8 @@ func checkPush(t *testing.T, s stream) {
 }
 
 func checkListing(t *testing.T, s stream) {
+	viewer := open(t, s.url(".ts")) // without one, an edge drops a stream that is published at another
+	defer viewer.Body.Close()
 	if paths := s.admin(t).List("/streams", "path"); !slices.Contains(paths, s.path()) {
 		t.Errorf("the API lists %v", paths)
 	}
