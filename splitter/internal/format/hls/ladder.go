@@ -305,9 +305,13 @@ func (l *Ladder) numberAt(start time.Duration) int64 {
 				return g.number
 			}
 		}
-		return m.segments[0].number - int64((m.segments[0].start-start+cellLead)/m.TargetDuration())
+		number := m.segments[0].number - int64((m.segments[0].start-start+cellLead)/m.TargetDuration())
+		if l.opt.HasPlayers { // they know the lower numbers
+			return max(number, l.opt.Terms.Number)
+		}
+		return number
 	}
-	if l.opt.HasPlayers { // all muxers start after the same cutoff
+	if l.opt.HasPlayers {
 		return l.opt.Terms.Number
 	}
 	return l.opt.Terms.Number + int64(maxStartDuration/cellDuration) // a later muxer may reach further back

@@ -1025,6 +1025,31 @@ func TestStandInWaitsForNoOtherRendition(t *testing.T) {
 	})
 }
 
+// The audio starts in the history of a rendition that has failed with the packager, long before the other's video.
+func TestStandInRepeatsNoNumber(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		failed, opened := &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50, hasAudio: true, isDown: true}
+		s := newStudio(t, false, failed, opened)
+		s.stop()
+		s.play(time.Second)
+		s.cutoff, s.isStandIn = time.Now().Add(-200*time.Millisecond), true
+		s.play(time.Second)
+		failed.feed.Flow.SourceLost()
+		failed.isDown = true
+		opened.reconnect()
+		terms := hls.PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2, Number: 100}
+		s.start(hls.NewLadder(hls.Options{HasPlayers: true, Terms: terms}), 0)
+		s.play(10 * time.Second)
+		for _, name := range []string{hls.AudioMember, "video-2"} {
+			all, _, err := s.hls.Member(name, 0).Segments(t.Context())
+			proxytest.Must(t, err)
+			if all[0].Number < terms.Number {
+				t.Errorf("%s starts with number %d, of which players have had another segment", name, all[0].Number)
+			}
+		}
+	})
+}
+
 func TestReplacementAlignsFeedsWithDifferentTimelines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := &encoder{gop: 25, isDown: true}
