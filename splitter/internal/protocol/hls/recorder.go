@@ -110,6 +110,9 @@ func (o *feedOutput) keepRecording(recorders *sync.WaitGroup) {
 	if local == nil || local.isSealed() {
 		return
 	}
+	if o.role == roleStandIn { // the failed edge may yet return, and record what this one lacks
+		return
+	}
 	if o.recorder == nil {
 		o.recorder = o.newRecorder(recorders)
 	}

@@ -435,6 +435,34 @@ func TestPlayersOfAReturningPackagerSeeADiscontinuity(t *testing.T) {
 	})
 }
 
+// The recording waits for a failed edge from the time of its own start. That edge may have frames that this one lacks.
+func TestStandInRecordsOnlyOnceItHasAPlaylist(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var recorders sync.WaitGroup
+		t.Cleanup(recorders.Wait)
+		e := &packagingEdge{}
+		e.Upstream = proxytest.Env(t).Upstream
+		e.hasFailed.Store(true)
+		o := newRecordedRadio(t, e)
+		_, err := o.ensureBackend()
+		proxytest.Must(t, err)
+		isRecording := func() bool {
+			o.keepRecording(&recorders)
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			return o.recorder != nil
+		}
+		playAll(0, 50, o)
+		if isRecording() {
+			t.Error("the recording has started without a playlist")
+		}
+		playAll(50, 250, o)
+		if !isRecording() {
+			t.Error("the playlist is not recorded")
+		}
+	})
+}
+
 // Both edges have a playlist, so a third one follows, and nothing continues the open segment of the stand-in.
 func TestStandInRecordsItsOpenSegmentWhenThePackagerReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
