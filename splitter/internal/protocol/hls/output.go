@@ -231,11 +231,16 @@ func (o *feedOutput) advance(now time.Time) {
 	if o.spare != nil {
 		o.spare.work()
 	}
+	var failedRank uint64
 	if o.role == roleStandIn { // the old packager may be back, and then keeps the stream
+		failedRank = o.feed.FailedRank()
 		o.followPackager(now)
 	}
 	if m := o.current.Load(); m != nil {
 		o.work(*m, now)
+	}
+	if o.role == roleStandIn && o.hasServed() { // it is too late for that now
+		o.feed.Outrank(failedRank)
 	}
 	o.followPackager(now)
 }

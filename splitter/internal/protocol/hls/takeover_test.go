@@ -80,6 +80,7 @@ type packagingEdge struct {
 	hasFailed, hasWithdrawn atomic.Bool
 	failsOnce               atomic.Bool // its next request fails, but it keeps its claim
 	isOlder                 bool        // it gives no copies
+	isBack                  func() bool // ends hasFailed; may be nil
 	requests                atomic.Int64
 }
 
@@ -93,6 +94,9 @@ func (e *packagingEdge) AllHolders(key string) []proxy.Holder {
 }
 
 func (e *packagingEdge) Holders(key string) []proxy.Holder {
+	if e.isBack != nil && e.isBack() {
+		e.hasFailed.Store(false)
+	}
 	if e.hasFailed.Load() {
 		return nil
 	}
@@ -490,6 +494,20 @@ func TestStandInRecordsItsOpenSegmentWhenThePackagerReturns(t *testing.T) {
 		last := int(binary.BigEndian.Uint16(tail[len(tail)-2:]))
 		if muxerOf(o) == recorded || last < returnsAt-partFrames {
 			t.Errorf("the recording ends with frame %d", last)
+		}
+	})
+}
+
+// Giving way then would leave the packager with two windows, and make it start a third playlist.
+func TestStandInKeepsTheStreamIfThePackagerReturnsWithItsPlaylist(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, e := newPeerOfPackager(t)
+		synctest.Wait()
+		e.isBack = func() bool { return o.localBackend() != nil && !isStarting(o.localBackend()) }
+		e.hasFailed.Store(true)
+		playAll(460, 700, o)
+		if e.hasFailed.Load() || o.localBackend() == nil {
+			t.Errorf("the stream is packaged by %q, and the old packager is back: %t", o.backend().edge(), !e.hasFailed.Load())
 		}
 	})
 }
