@@ -346,6 +346,25 @@ func TestLadderContinuesAtAnotherHolder(t *testing.T) {
 	}
 }
 
+// A successor without a spare first works before it has opened the renditions, which is no outage.
+func TestDrainLeavesTheOpenSegmentOfALadderOpen(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newSimCluster(t, 0)
+		c.members, c.hasNoSpares = []string{"/main", "/sub"}, true
+		packager := c.add("packager")
+		readBody(t, packager.get(t, "/cam/index.m3u8"))
+		other := c.add("other")
+		_, stop := c.startPlayer(other)
+		defer stop()
+		time.Sleep(time.Until(c.began.Add(15450 * time.Millisecond)))
+		packager.shutDown()
+		text := readBody(t, other.get(t, "/cam/weir_plain_video-1.m3u8"))
+		if strings.Count(text, "#EXTINF:") != strings.Count(text, "#EXTINF:2.0") {
+			t.Errorf("want only whole segments:\n%s", text)
+		}
+	})
+}
+
 // Without a spare, the stand-in has the history of only one rendition, and its players wait for the other.
 func TestLadderStaysWithAPackagerThatReturnsInTime(t *testing.T) {
 	var kept, moved int

@@ -227,6 +227,7 @@ func (p *Packager) want(s source) {
 	if i < 0 {
 		i = len(p.renditions)
 		r := &rendition{source: s, name: RenditionName(i), lastProgress: p.progress}
+		r.deliveredAt = time.Now() // or else pauseInOutage would complete the open segments of a window
 		p.renditions = append(p.renditions, r)
 		if p.Start > 0 {
 			r.muxer = p.Ladder.Member(r.name, 0)
