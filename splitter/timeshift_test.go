@@ -151,6 +151,12 @@ func exportedFrames(t *testing.T, dir string) (all []int) {
 // After an upgrade, an edge accepts no pulls until its new process has joined the cluster. Edge b needs only one member
 // until it takes the ladder over.
 func TestLadderStaysWholeWhenItsEdgeIsUpgraded(t *testing.T) {
+	for _, afterKeyframe := range []time.Duration{frameInterval / 2, frameInterval * 5 / 2, frameInterval * 9 / 2} {
+		testLadderStaysWholeWhenItsEdgeIsUpgraded(t, afterKeyframe)
+	}
+}
+
+func testLadderStaysWholeWhenItsEdgeIsUpgraded(t *testing.T, afterKeyframe time.Duration) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTimeshiftCluster(t)
 		c.members, c.maxSessions, c.dialDelay = []string{"/main", "/sub"}, 2, 100*time.Millisecond
@@ -158,7 +164,7 @@ func TestLadderStaysWholeWhenItsEdgeIsUpgraded(t *testing.T) {
 		time.Sleep(10 * time.Second)
 		b := c.add("b")
 		b.watch(t, "/cam")
-		time.Sleep(time.Until(c.began.Add(20*time.Second + frameInterval*9/2)))
+		time.Sleep(time.Until(c.began.Add(20*time.Second + afterKeyframe)))
 		a.LeaveShared(t.Context())
 		a.refusesPulls.Store(true)
 		time.Sleep(2 * time.Second)
@@ -171,7 +177,7 @@ func TestLadderStaysWholeWhenItsEdgeIsUpgraded(t *testing.T) {
 		for _, name := range variants {
 			frames := b.frameNumbers(b.file(name))
 			if len(frames) < 200 || frames[len(frames)-1]-frames[0] != len(frames)-1 {
-				t.Errorf("%s has the frames %v", name, frames)
+				t.Errorf("upgrade %v after a keyframe: %s has the frames %v", afterKeyframe, name, frames)
 			}
 		}
 	})

@@ -132,6 +132,9 @@ func (o *feedOutput) isReplacedSince(n uint64) bool {
 // recorded, since it would have to start its own playlist over. o.mu must be held.
 func (o *feedOutput) giveWay() {
 	isUnwatchedDuplicate := o.recorder != nil && o.players.count() == 0 && !o.feed.IsLeaving()
+	if l := o.localLadder(); l != nil && o.recorder != nil && len(o.feed.Spares()) == 0 {
+		l.pause() // that edge opens the renditions only now, and so may lack the frames before their last keyframe
+	}
 	o.replaceBackend()
 	if isUnwatchedDuplicate {
 		o.takeRetired("", false)
