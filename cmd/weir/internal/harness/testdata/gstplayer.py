@@ -6,8 +6,12 @@ Steps run in order: play=S renders S seconds of video and audio, pause=S pauses 
 second S. The script then prints one line of JSON with, for each play step, the first and last video position, the
 longest gap between frames, the RTP packets lost so far, and the luma of the last frame's first pixels. The URL
 schemes rtspt:, rtspu: and rtsph: select the transport. Each finished step is reported on standard error.
+
+For H.264 over RTP, the gap is that between the RTP timestamps of the rendered frames. Their positions also depend on
+when packets arrive, and can step on a busy machine although no frame is missing.
 """
 
+import collections
 import json
 import os
 import sys
@@ -26,7 +30,7 @@ RATE = {"video": 25, "audio": 48000 / 1024}  # frames per second of every test s
 
 # PyGObject creates a class on first use. If the video and audio threads do that at once, the surviving class has no
 # methods, or one thread sees an enumeration without members and loses its first frames. So create them here.
-Gst.Segment, Gst.Event, Gst.Buffer, Gst.EventType.SEGMENT, Gst.Format.TIME  # noqa: B018
+Gst.Segment, Gst.Event, Gst.Buffer, Gst.EventType.SEGMENT, Gst.Format.TIME, Gst.PadProbeReturn.OK  # noqa: B018
 
 
 class Play:
@@ -35,21 +39,25 @@ class Play:
     def __init__(self, seconds):
         self.missing = {kind: seconds * rate for kind, rate in RATE.items()}
         self.first = self.last = None
-        self.luma = None
+        self.luma = self.timestamp = None
         self.gap = 0.0
         self.lost = 0
 
-    def add(self, kind, position, buffer):
+    def add(self, kind, position, buffer, timestamps):
         self.missing[kind] -= 1
         if kind == "audio":
             return
         row = buffer.extract_dup(0, ROW)
         self.luma = sum(row) / len(row)
+        timestamp = round(position * 90000)
+        if timestamps:  # the decoder may clip the PTS of the first frame after a seek
+            _, timestamp = min(reversed(timestamps.copy()), key=lambda packet: abs(packet[0] - buffer.pts))
         if self.first is None:
             self.first = position
         else:
-            self.gap = max(self.gap, position - self.last)
-        self.last = position
+            step = (timestamp - self.timestamp + 2**31) % 2**32 - 2**31
+            self.gap = max(self.gap, step / 90000)
+        self.last, self.timestamp = position, timestamp
 
     def report(self):
         return {"first": self.first, "last": self.last, "gap": round(self.gap, 3), "lost": self.lost, "luma": self.luma}
@@ -62,6 +70,7 @@ class Player:
         self.plays = []
         self.current = None  # the Play in progress
         self.buffers = []  # jitter buffers, which count lost packets
+        self.timestamps = collections.deque(maxlen=1000)  # the PTS and the RTP timestamp of the last video packets
         self.bin = Gst.ElementFactory.make("playbin")
         self.bin.set_property("uri", url)
         for kind in "video", "audio":
@@ -79,6 +88,8 @@ class Player:
         name = element.get_factory() and element.get_factory().get_name()
         if name == "rtpjitterbuffer":
             self.buffers.append(element)
+        if name == "rtph264depay":
+            element.get_static_pad("sink").add_probe(Gst.PadProbeType.BUFFER, self.received)
         if name == "rtpbin":
             # rtspsrc adds each track's pad on its own thread. If the last one overtakes the first, playbin leaves the
             # first track out, so they take turns.
@@ -86,11 +97,16 @@ class Player:
             element.connect("pad-added", lambda *_: turn.acquire())
             element.connect_after("pad-added", lambda *_: turn.release())
 
+    def received(self, _pad, info):
+        packet = info.get_buffer()
+        self.timestamps.append((packet.pts, int.from_bytes(packet.extract_dup(4, 4), "big")))
+        return Gst.PadProbeReturn.OK
+
     def arrived(self, _sink, buffer, pad, kind):
         play = self.current
         if play:
             segment = pad.get_sticky_event(Gst.EventType.SEGMENT, 0).parse_segment()
-            play.add(kind, segment.to_stream_time(Gst.Format.TIME, buffer.pts) / Gst.SECOND, buffer)
+            play.add(kind, segment.to_stream_time(Gst.Format.TIME, buffer.pts) / Gst.SECOND, buffer, self.timestamps)
 
     def lost(self):
         return sum(b.get_property("stats").get_value("num-lost") for b in self.buffers)
