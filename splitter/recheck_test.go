@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -157,6 +158,48 @@ func TestCameraThatDropsTheOlderSession(t *testing.T) {
 	}
 	f(true, 3) // the pull, one check, and the reconnect
 	f(false, 6)
+}
+
+// A session without media has not been displaced, whether or not a viewer was checked at its start.
+func TestSilentSessionIsNoSignOfAnExclusiveSource(t *testing.T) {
+	for name, hasNewcomer := range map[string]bool{"times out": false, "ends after a check": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c, link := newCheckingCluster(t)
+				var isNextSilent atomic.Bool
+				c.origin.play = func(conn net.Conn) {
+					if !isNextSilent.Swap(false) {
+						c.play(conn)
+					}
+				}
+				survivor, holder := c.add("survivor"), c.add("holder")
+				holder.watch(t, "/cam")
+				holder.watch(t, "/other")
+				pass(time.Minute)
+				isNextSilent.Store(true)
+				endSession := func() { c.connsByPath["/cam"].Close() }
+				c.update(endSession)
+				pass(time.Second)
+				if hasNewcomer {
+					holder.wantStatus(t, 200, "/other.flv")
+					c.update(endSession)
+				}
+				pass(time.Minute)
+
+				link.isExpired.Store(true)
+				holder.wantStatus(t, 403, "/cam.flv")
+				link.isExpired.Store(false)
+				pass(time.Minute)
+
+				viewer := survivor.watch(t, "/cam")
+				pass(3*time.Second + 330*time.Millisecond)
+				holder.shutDown()
+				if !hasEveryFrame(viewer) {
+					t.Error("the drain has lost frames")
+				}
+			})
+		})
+	}
 }
 
 const memberAddr, deniedAddr = "192.0.2.1", "192.0.2.66"

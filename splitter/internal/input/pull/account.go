@@ -104,13 +104,18 @@ func (t *accountTable) beginCheck(origin string) (end func(isAccepted bool)) {
 	}
 }
 
-// isLostAtCheck reports whether the connection that has just failed with err has ended right after a check began.
-func (p *reconnectSupervisor) isLostAtCheck(err error) bool {
-	checkedAt, endedAt := p.accounts.removePull(p), time.Now()
-	if errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) {
-		endedAt, _ = p.feed.LastMedia()
+// isLostAtCheck reports whether conn, which has just failed with err, delivered media until a check began.
+func (p *reconnectSupervisor) isLostAtCheck(conn *upstreamSession, err error) bool {
+	checkedAt := p.accounts.removePull(p)
+	lastMedia, _ := conn.lastDelivery()
+	if checkedAt.IsZero() || lastMedia.IsZero() || errors.Is(err, live.ErrOriginDraining) {
+		return false
 	}
-	return !errors.Is(err, live.ErrOriginDraining) && endedAt.Sub(checkedAt).Abs() < displaceTimeout
+	endedAt := time.Now()
+	if errors.Is(err, errStalled) || errors.Is(err, live.ErrNoMedia) {
+		endedAt = lastMedia
+	}
+	return endedAt.Sub(checkedAt).Abs() < displaceTimeout
 }
 
 // noteReturn ends the checks at the origin of a lost connection if one of them has displaced that. The stream then

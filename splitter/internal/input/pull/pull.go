@@ -319,7 +319,7 @@ func (p *reconnectSupervisor) supervise(ctx context.Context, conn *upstreamSessi
 		}
 		return nil, nil
 	}
-	conn.isLostAtCheck = p.isLostAtCheck(err)
+	conn.isLostAtCheck = p.isLostAtCheck(conn, err)
 	if of := (singleStreamError{}); !errors.Is(err, live.ErrOriginDraining) && !(conn.isPeer() && errors.As(err, &of)) {
 		conn.link.Fail(err)
 	}
