@@ -2,11 +2,13 @@ package splitter_test
 
 import (
 	"encoding/binary"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"weir/proxy/proxytest/edgetest"
+	"weir/proxy/sys/moment"
 )
 
 // hasEveryFrame reports whether a viewer has received each video frame once.
@@ -68,6 +70,64 @@ func TestDrainOverlapsSessionsUnlessExclusive(t *testing.T) {
 			})
 		})
 	}
+}
+
+// A drain during an outage of the camera shows nothing about its sessions, so the next one is exact.
+func TestOutageIsNoSignOfAnExclusiveSource(t *testing.T) {
+	const outage = 6 * time.Second
+	for name, refuses := range map[string]bool{"refuses": true, "hangs": false} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newSimCluster(t, 0)
+				camera := &pausingCamera{cluster: c}
+				c.origin.play = camera.play
+				survivor, first := c.add("survivor"), c.add("first")
+				survivor.watch(t, "/cam")
+				time.Sleep(3 * time.Second)
+				second := c.add("second")
+				time.Sleep(2*time.Second + 330*time.Millisecond)
+				camera.pausedUntil.Store(time.Now().Add(outage))
+				c.update(func() { c.isCameraDown = refuses })
+				time.AfterFunc(outage, func() { c.update(func() { c.isCameraDown = false }) })
+				first.shutDown()
+				time.Sleep(20 * time.Second)
+
+				viewer := survivor.watch(t, "/cam")
+				c.add("third")
+				time.Sleep(2*time.Second + 330*time.Millisecond)
+				c.update(func() { c.overlaps = 0 })
+				second.shutDown()
+				c.update(func() {
+					if c.overlaps == 0 || !hasEveryFrame(viewer) {
+						t.Errorf("the next drain had %d overlaps, and was exact: %v", c.overlaps, hasEveryFrame(viewer))
+					}
+				})
+			})
+		})
+	}
+}
+
+// A pausingCamera ends its sessions' media at a pause, and starts that of new ones after it.
+type pausingCamera struct {
+	cluster     *simCluster
+	pausedUntil moment.Time
+}
+
+func (p *pausingCamera) play(conn net.Conn) {
+	time.Sleep(time.Until(p.pausedUntil.Load()))
+	p.cluster.play(pausingConn{conn, p})
+}
+
+type pausingConn struct {
+	net.Conn
+	camera *pausingCamera
+}
+
+func (c pausingConn) Write(b []byte) (int, error) {
+	if time.Now().Before(c.camera.pausedUntil.Load()) {
+		return 0, net.ErrClosed
+	}
+	return c.Conn.Write(b)
 }
 
 // An RTMP origin without the stream stays silent, so a move that avoided the right one would outlast the drain.

@@ -38,6 +38,7 @@ const (
 type moveState struct {
 	since, next time.Time // of the first and the next attempt; zero while no move is needed
 	refusals    int       // attempts since then that have failed at the source
+	lastMedia   time.Time // of the old connection, before the last attempt
 	releasedAt  time.Time // when the feed gave up its session for the new owner
 }
 
@@ -226,10 +227,11 @@ func (p *reconnectSupervisor) watchAndMove(ctx context.Context, conn *upstreamSe
 			return nil, err
 		}
 		credential := p.feed.Credential()
+		isOldPlaying := p.move.beginAttempt(conn)
 		next, err := p.moveTo(ctx, conn, move.edge)
 		p.feed.NoteFailure(credential, err)
 		if move.edge == "" && conn.isPeer() && p.feed.Successor() == nil {
-			p.noteOverlap(conn, next)
+			p.noteOverlap(conn, next, isOldPlaying)
 		}
 		if err == nil {
 			p.move = moveState{releasedAt: p.move.releasedAt}

@@ -17,9 +17,17 @@ func (p *reconnectSupervisor) isExclusive(l *proxy.Link) bool {
 	return usesUplink(l) && (isConfigured || isLearned)
 }
 
+// beginAttempt reports whether old has delivered media since the previous attempt to move began.
+func (m *moveState) beginAttempt(old *upstreamSession) (isOldPlaying bool) {
+	previous := m.lastMedia
+	m.lastMedia, _ = old.lastDelivery()
+	return m.lastMedia.After(previous)
+}
+
 // noteOverlap learns from an attempt to take a pull over from another edge or process. next is nil if that has failed.
-func (p *reconnectSupervisor) noteOverlap(old, next *upstreamSession) {
-	if next == nil {
+// If old was not playing, the source is down, and a failure says nothing about its sessions.
+func (p *reconnectSupervisor) noteOverlap(old, next *upstreamSession, isOldPlaying bool) {
+	if isOldPlaying && next == nil {
 		p.move.refusals++
 	}
 	isDropped := next != nil && next.hasDisplacedOld()

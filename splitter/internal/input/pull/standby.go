@@ -240,7 +240,9 @@ func (k *standbySink) hasTakenPort() bool {
 
 func (k *standbySink) activate(isContinuous bool) {
 	last, _ := k.old.lastDelivery()
-	k.hasOldStopped = k.isExact && (last.Sub(k.joinedAt.Load()) < maxSkew/2 || k.isOldSilent(time.Now()))
+	overlap := last.Sub(k.joinedAt.Load())
+	wasOutage := overlap <= -k.next.sup.cfg.Timeout
+	k.hasOldStopped = k.isExact && !wasOutage && (overlap < maxSkew/2 || k.isOldSilent(time.Now()))
 	k.old.mute()
 	k.next.flow = k.old.flow
 	if isContinuous {
