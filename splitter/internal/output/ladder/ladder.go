@@ -142,7 +142,7 @@ func (p *Packager) Work(now time.Time) {
 // pauseInOutage completes the open segments once all renditions have stopped. Their feeds may wait for a reconnect
 // while that of the ladder is still up.
 func (p *Packager) pauseInOutage(now time.Time) {
-	mayDeliver := func(r *rendition) bool { return now.Sub(r.deliveredAt) < 2*r.failureTimeout() }
+	mayDeliver := func(r *rendition) bool { return now.Sub(r.deliveredAt) < 2*r.maxFrameGap() }
 	wasPaused := p.isPaused
 	p.isPaused = !slices.ContainsFunc(p.renditions, mayDeliver)
 	if p.isPaused && !wasPaused {

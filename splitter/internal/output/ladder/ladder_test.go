@@ -1050,6 +1050,23 @@ func TestStandInRepeatsNoNumber(t *testing.T) {
 	})
 }
 
+func TestSuccessorWithoutFramesCompletesTheOpenSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		first, second := &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50}
+		s := newStudio(t, false, first, second)
+		s.play(7 * time.Second)
+		listed := len(s.segments("video-2"))
+		for _, e := range s.encoders {
+			e.feed.Flow.SourceLost()
+			e.isDown = true
+		}
+		s.handOver()
+		s.play(3 * time.Second)
+		s.Flush(nil)
+		s.requireCount(s.playlist("video-2"), "#EXTINF", listed+1)
+	})
+}
+
 func TestReplacementAlignsFeedsWithDifferentTimelines(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		late := &encoder{gop: 25, isDown: true}

@@ -173,8 +173,11 @@ func (r *rendition) failureTimeout() time.Duration {
 	if r.cadence.Frame == 0 { // it continues the playlist of another process
 		return whileStarting
 	}
-	return max(time.Second, 3*r.cadence.Frame)
+	return r.maxFrameGap()
 }
+
+// maxFrameGap is how long a rendition that delivers may go without a frame.
+func (r *rendition) maxFrameGap() time.Duration { return max(time.Second, 3*r.cadence.Frame) }
 
 // A fragmentChain is a position in the output of a packager. The zero value has no fragments.
 type fragmentChain struct{ last *mp4.Fragment }
