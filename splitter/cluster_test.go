@@ -365,6 +365,40 @@ func TestDrainLeavesTheOpenSegmentOfALadderOpen(t *testing.T) {
 	})
 }
 
+// The audio of a ladder has numbers of its own, which depend on where in a GOP the packager has started.
+func TestColdStartOfALadderSkipsNoNumber(t *testing.T) {
+	sequence := regexp.MustCompile(`#EXT-X-MEDIA-SEQUENCE:(\d+)`)
+	numbers := func(text string) (first, next int) {
+		first, _ = strconv.Atoi(sequence.FindStringSubmatch(text)[1])
+		return first, first + strings.Count(text, "#EXTINF")
+	}
+	for start := time.Duration(0); start < 2*time.Second; start += 330 * time.Millisecond {
+		synctest.Test(t, func(t *testing.T) {
+			c := newSimCluster(t, 0)
+			c.members, c.hasNoSpares = []string{"/main", "/sub"}, true
+			time.Sleep(start)
+			packager := c.add("packager")
+			readBody(t, packager.get(t, "/cam/index.m3u8"))
+			other := c.add("other")
+			want := map[string]int{}
+			for time.Since(c.began) < 15400*time.Millisecond {
+				time.Sleep(500 * time.Millisecond)
+				for _, name := range []string{"video-1", "video-2", "main-audio"} {
+					_, want[name] = numbers(readBody(t, other.get(t, "/cam/weir_plain_"+name+".m3u8")))
+				}
+			}
+			packager.cutOff(true)
+			time.Sleep(3 * time.Second)
+			for name, next := range want {
+				text := readBody(t, other.get(t, "/cam/weir_plain_"+name+".m3u8"))
+				if first, _ := numbers(text); first != next {
+					t.Errorf("started at %v: %s does not go on with %d:\n%s", start, name, next, text)
+				}
+			}
+		})
+	}
+}
+
 // Without a spare, the stand-in has the history of only one rendition, and its players wait for the other.
 func TestLadderStaysWithAPackagerThatReturnsInTime(t *testing.T) {
 	var kept, moved int

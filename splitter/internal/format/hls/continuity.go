@@ -120,7 +120,7 @@ func (m *Muxer) startWith(all []*mp4.Fragment, edge int) {
 		derived: &segmentFormatCache{},
 	}}
 	if m.ladder != nil {
-		m.open().number = m.ladder.numberAt(all[0].Begins)
+		m.open().number = m.ladder.firstNumber(m.name, all[0].Begins)
 	}
 	m.place(m.open(), nil, all[0])
 	m.lastKey = all[0].Begins - maxGOP // the GOP before it is unknown

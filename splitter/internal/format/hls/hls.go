@@ -57,6 +57,8 @@ type Options struct {
 	// HasPlayers says that players of another muxer wait for this one. The first playlist then appears with one segment,
 	// and that of a ladder too starts with the number of Terms.
 	HasPlayers bool
+	// MemberNumbers replaces that number for the muxers of a ladder, by name.
+	MemberNumbers map[string]int64
 	// IsRecorded keeps every frame of the start, and the time of what a handover loses.
 	IsRecorded bool
 	// IsStandby makes a resumed muxer hold its fragments until Promote.

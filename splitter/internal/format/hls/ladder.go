@@ -296,8 +296,18 @@ func (l *Ladder) discontinuityAt(start time.Duration) int64 {
 	return l.discontinuity
 }
 
-// numberAt returns the media sequence number for a new muxer's first segment: that of another muxer's segment at the
-// same time, if there is one, because some players match renditions by it.
+// firstNumber returns the media sequence number for a new muxer's first segment. A playlist that players are waiting
+// for continues its own numbers, because hls.js stalls at a jump.
+func (l *Ladder) firstNumber(name string, start time.Duration) int64 {
+	next := l.opt.MemberNumbers[name]
+	if next > 0 && !l.IsOpen() {
+		return next
+	}
+	return max(l.numberAt(start), next)
+}
+
+// numberAt returns the number of another muxer's segment at the given time, if there is one, because some players match
+// renditions by it.
 func (l *Ladder) numberAt(start time.Duration) int64 {
 	for _, m := range slices.Backward(l.Members()) {
 		for _, g := range slices.Backward(m.segments) {

@@ -1050,6 +1050,22 @@ func TestStandInRepeatsNoNumber(t *testing.T) {
 	})
 }
 
+func TestStandInContinuesTheNumbersOfEachPlaylist(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50})
+		s.stop()
+		s.play(3 * time.Second)
+		s.cutoff, s.isStandIn = time.Now().Add(-1200*time.Millisecond), true
+		want := map[string]int64{"video-1": 90, "video-2": 90, hls.AudioMember: 100}
+		terms := hls.PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2, Number: 100}
+		s.start(hls.NewLadder(hls.Options{HasPlayers: true, Terms: terms, MemberNumbers: want}), 0)
+		s.play(6 * time.Second)
+		for name, number := range want {
+			s.requireCount(s.playlist(name), fmt.Sprint("#EXT-X-MEDIA-SEQUENCE:", number, "\n"), 1)
+		}
+	})
+}
+
 func TestSuccessorWithoutFramesCompletesTheOpenSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50}

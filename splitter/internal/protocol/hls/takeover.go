@@ -3,6 +3,7 @@ package hls
 import (
 	"fmt"
 	"net/http"
+	"net/url"
 	"strconv"
 	"strings"
 	"sync"
@@ -20,11 +21,15 @@ const (
 	// openHeader, in a response to a peer, has the ages of the two times of hls.OpenSegment as Go durations, and then its
 	// position.
 	openHeader = "Weir-Open-Segment"
+	// openMembersHeader has the same for each muxer of a ladder, as a URL query by their names.
+	openMembersHeader = "Weir-Open-Members"
 	// partsHeader accompanies openHeader and unlistedHeader while players load parts. They have nearly all frames of the
 	// open segment.
 	partsHeader = "Weir-Parts"
 	// unlistedHeader, in a request, has the sender's handoverState.unlisted.
 	unlistedHeader = "Weir-Unlisted"
+	// unlistedMembersHeader has playlistEnd.members as a URL query.
+	unlistedMembersHeader = "Weir-Unlisted-Members"
 	// seenHeader has the sender's handoverState.seen. Unlike the number in continuityHeader, it is never that of a
 	// playlist that has not appeared.
 	seenHeader = "Weir-Seen"
@@ -54,31 +59,41 @@ func (p position) String() string { return fmt.Sprint(p.number, " ", p.start) }
 
 func parsePosition(text string) position {
 	first, second, _ := strings.Cut(text, " ")
-	number, err := strconv.ParseUint(first, 10, 53) // far below an overflow of the media sequence
-	if err != nil {
-		return position{}
-	}
+	number := parseNumber(first)
 	start, err := time.ParseDuration(second)
-	if err != nil || start < 0 {
+	if number == 0 || err != nil || start < 0 {
 		return position{}
 	}
-	return position{int64(number), start}
+	return position{number, start}
 }
 
 // A playlistEnd is the position of the first segment of which no player has media. The zero value is unknown.
 type playlistEnd struct {
-	position
-	hasParts bool // see partsHeader
+	position                  // of a ladder, with the highest number of its muxers
+	hasParts bool             // see partsHeader
+	members  map[string]int64 // the numbers of a ladder's muxers by name, as far as they are known
 }
 
 func parsePlaylistEnd(h http.Header) playlistEnd {
-	return playlistEnd{parsePosition(h.Get(unlistedHeader)), h.Get(partsHeader) != ""}
+	e := playlistEnd{parsePosition(h.Get(unlistedHeader)), h.Get(partsHeader) != "", map[string]int64{}}
+	members, _ := url.ParseQuery(h.Get(unlistedMembersHeader)) // an invalid entry is left out
+	for name := range members {
+		e.members[name] = parseNumber(members.Get(name))
+	}
+	return e
 }
 
 func (e playlistEnd) addTo(h http.Header) {
 	h.Set(unlistedHeader, e.String())
 	if e.hasParts {
 		h.Set(partsHeader, "1")
+	}
+	members := url.Values{}
+	for name, number := range e.members {
+		members.Set(name, fmt.Sprint(number))
+	}
+	if len(members) > 0 {
+		h.Set(unlistedMembersHeader, members.Encode())
 	}
 }
 
@@ -97,15 +112,37 @@ type listing struct {
 	seen         int64     // see handoverState
 	start, due   time.Time // see hls.OpenSegment; zero if unknown
 	open         position
-	target       time.Duration
-	hasParts     bool  // see partsHeader
-	lead         int64 // how far the numbers of a ladder's other muxers are ahead of that of open
+	target, part time.Duration
+	hasParts     bool               // see partsHeader
+	members      map[string]listing // see openMembersHeader
+	lead         int64              // how far the numbers of a ladder's other muxers seem to be ahead of that of open
 }
 
 func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
 	*l = listing{hasResponded: true, seen: max(l.seen, state.Number), hasParts: h.Get(partsHeader) != "", lead: l.lead}
 	l.target = max(time.Duration(state.Segment)*time.Second, gridInterval)
-	first, rest, _ := strings.Cut(h.Get(openHeader), " ")
+	l.part = state.Part
+	l.parseOpen(h.Get(openHeader), now)
+	if l.open.number > 0 && now.Sub(l.start) >= maxMemberDelay {
+		l.lead = max(state.Number-1-l.open.number, 0)
+	}
+	members, _ := url.ParseQuery(h.Get(openMembersHeader)) // an invalid entry is left out
+	if len(members) > 0 {
+		l.members = map[string]listing{}
+	}
+	for name := range members {
+		m := listing{target: l.target, part: l.part, hasParts: l.hasParts}
+		if name == hls.AudioMember {
+			m.target = gridInterval
+		}
+		m.parseOpen(members.Get(name), now)
+		l.members[name] = m
+	}
+}
+
+// parseOpen reads a result of formatOpen.
+func (l *listing) parseOpen(text string, now time.Time) {
+	first, rest, _ := strings.Cut(text, " ")
 	second, rest, _ := strings.Cut(rest, " ")
 	start, err := time.ParseDuration(first)
 	if err != nil {
@@ -115,9 +152,12 @@ func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.T
 		l.start, l.due = now.Add(-max(start, 0)), now.Add(-due)
 		l.open = parsePosition(rest)
 	}
-	if l.open.number > 0 && start >= maxMemberDelay {
-		l.lead = max(state.Number-1-l.open.number, 0)
-	}
+}
+
+// formatOpen returns a value for openHeader.
+func formatOpen(s hls.OpenSegment) string {
+	age := func(t time.Time) time.Duration { return time.Since(t).Truncate(time.Millisecond) }
+	return fmt.Sprint(age(s.OpenedAt), " ", age(s.DueAt), " ", position{s.Number, s.Start})
 }
 
 // endsAtSegment reports whether the media that players have had is known to end with a whole segment.
@@ -129,12 +169,13 @@ func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted p
 	if l.start.IsZero() {
 		return lastFrame, playlistEnd{}
 	}
-	cutoff, unlisted = l.endOfSegments(lastFrame, lastKey), playlistEnd{l.open, l.hasParts}
+	cutoff = l.endOfSegments(lastFrame, lastKey)
+	age := lastFrame.Sub(cutoff) - marginBefore(lastKey) // of the open segment, which at first has no part
+	unlisted = playlistEnd{position: l.open, hasParts: l.hasParts && age >= l.part*3/4}
 	if cutoff.After(l.start) {
 		unlisted.number += max(1, int64(cutoff.Sub(l.start).Round(l.target)/l.target))
 	}
-	unlisted.number += l.lead
-	if l.hasParts {
+	if unlisted.hasParts {
 		cutoff = lastFrame
 		unlisted.number++
 	}
@@ -142,15 +183,37 @@ func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted p
 		return cutoff, playlistEnd{}
 	}
 	unlisted.start += max(cutoff.Sub(l.start), 0)
+	if l.members == nil {
+		unlisted.number += l.lead
+		return cutoff, unlisted
+	}
+	unlisted.members = l.endsOfMembers(lastFrame, lastKey)
+	for _, number := range unlisted.members {
+		unlisted.number = max(unlisted.number, number)
+	}
 	return cutoff, unlisted
+}
+
+// endsOfMembers returns playlistEnd.members. lastKey counts only for video whose segment has begun with that of l.
+func (l listing) endsOfMembers(lastFrame, lastKey time.Time) map[string]int64 {
+	numbers := map[string]int64{}
+	for name, m := range l.members {
+		key := lastKey
+		if name == hls.AudioMember || m.start.Sub(l.start).Abs() > keyframeMargin {
+			key = time.Time{}
+		}
+		_, end := m.end(lastFrame, key)
+		numbers[name] = end.number
+	}
+	return numbers
 }
 
 // endOfSegments returns a time just before the first keyframe that the edge cannot have listed in a segment. It may
 // have completed more segments since its last response.
 func (l listing) endOfSegments(lastFrame, lastKey time.Time) time.Time {
-	margin := keyframeMargin
+	margin := marginBefore(lastKey)
 	if lastKey.IsZero() { // a segment can start at any frame
-		lastKey, margin = lastFrame, 0
+		lastKey = lastFrame
 	}
 	end := l.start
 	if late := lastKey.Add(gridTolerance).Sub(l.due); late >= 0 {
@@ -162,6 +225,14 @@ func (l listing) endOfSegments(lastFrame, lastKey time.Time) time.Time {
 	return end.Add(-margin)
 }
 
+// marginBefore returns keyframeMargin, or 0 without video.
+func marginBefore(lastKey time.Time) time.Duration {
+	if lastKey.IsZero() {
+		return 0
+	}
+	return keyframeMargin
+}
+
 // stillOpen returns the number of the open segment, or 0 if the edge may have completed it; see end.
 func (l listing) stillOpen(lastFrame, lastKey time.Time) int64 {
 	if l.start.IsZero() || l.endOfSegments(lastFrame, lastKey).After(l.start) {
@@ -170,8 +241,11 @@ func (l listing) stillOpen(lastFrame, lastKey time.Time) int64 {
 	return l.open.number
 }
 
-func parseSeen(h http.Header) int64 {
-	n, err := strconv.ParseUint(h.Get(seenHeader), 10, 53) // far below an overflow of the media sequence
+func parseSeen(h http.Header) int64 { return parseNumber(h.Get(seenHeader)) }
+
+// parseNumber returns a media sequence number, or 0.
+func parseNumber(text string) int64 {
+	n, err := strconv.ParseUint(text, 10, 53) // far below an overflow of the media sequence
 	if err != nil {
 		return 0
 	}
@@ -182,8 +256,8 @@ func isPart(name string) bool { return strings.Contains(name, "_part") }
 
 func (o *feedOutput) hasPartPlayers() bool { return time.Since(o.lastPart.Load()) < partTTL }
 
-// describeOpenSegment sets openHeader and partsHeader. Of a ladder, it describes the first video rendition that
-// delivers.
+// describeOpenSegment sets openHeader, openMembersHeader and partsHeader. For a ladder, openHeader describes the first
+// video rendition that delivers.
 func (o *feedOutput) describeOpenSegment(h http.Header) {
 	local := o.localBackend()
 	if local == nil {
@@ -192,13 +266,22 @@ func (o *feedOutput) describeOpenSegment(h http.Header) {
 	if o.hasPartPlayers() {
 		h.Set(partsHeader, "1")
 	}
+	members := url.Values{}
 	for _, muxer := range local.muxers() {
-		if open := muxer.OpenSegment(); !open.OpenedAt.IsZero() && muxer.Name() != hls.AudioMember {
-			age := func(t time.Time) time.Duration { return time.Since(t).Truncate(time.Millisecond) }
-			at := position{open.Number, open.Start}
-			h.Set(openHeader, fmt.Sprint(age(open.OpenedAt), " ", age(open.DueAt), " ", at))
-			return
+		open := muxer.OpenSegment()
+		if open.OpenedAt.IsZero() {
+			continue
 		}
+		text := formatOpen(open)
+		if muxer.Ladder() != nil {
+			members.Set(muxer.Name(), text)
+		}
+		if muxer.Name() != hls.AudioMember && h.Get(openHeader) == "" {
+			h.Set(openHeader, text)
+		}
+	}
+	if len(members) > 0 {
+		h.Set(openMembersHeader, members.Encode())
 	}
 }
 
@@ -327,6 +410,7 @@ func (o *feedOutput) startCold(opt hls.Options, previous []*hls.Muxer, now time.
 	case len(previous) == 0 && o.unlisted.number >= state.Number-1:
 		// hls.js places a playlist by its first number, and stalls at the hole that a jump leaves.
 		state.Number, o.follows = o.unlisted.number, max(o.follows, o.unlisted.nextNumber())
+		opt.MemberNumbers = o.unlisted.members
 	default:
 		o.unlisted = playlistEnd{}
 	}

@@ -6,9 +6,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"net/url"
+	"reflect"
 	"strconv"
 	"strings"
 	"sync"
@@ -47,7 +49,8 @@ func TestCutoffIsTheEndOfThePlaylist(t *testing.T) {
 	f("an invalid header", "0s x", 1400*ms, 1000*ms, 1400*ms)
 }
 
-// The audio of a ladder may have higher numbers than its video, and begins each segment a little later.
+// The audio of a ladder may have higher numbers than its video, and begins each segment a little later. An older
+// release describes only the video.
 func TestColdStartOfALadderRepeatsNoNumber(t *testing.T) {
 	type response struct {
 		age         time.Duration // of the video's open segment
@@ -70,6 +73,40 @@ func TestColdStartOfALadderRepeatsNoNumber(t *testing.T) {
 	f("the audio is ahead", 8, response{late, 7, 9})
 	f("it is about to be ahead again", 9, response{late, 7, 9}, response{early, 8, 9})
 	f("another rendition was once early", 8, response{late, 7, 9}, response{late, 8, 9})
+}
+
+// hls.js stalls if a playlist skips a number, and stops if it repeats one. The first video has a GOP of 4 s.
+func TestColdStartContinuesEachPlaylistOfALadder(t *testing.T) {
+	const ms = time.Millisecond
+	type numbers = map[string]int64
+	f := func(name string, hasParts bool, lastFrame, lastKey time.Duration, want numbers) {
+		t.Helper()
+		members := url.Values{
+			"video-1": {"1s -1s 7 1m"}, "video-2": {"1s -1s 7 1m"},
+			"video-3": {"500ms -1.5s 20 1m"}, hls.AudioMember: {"1.5s -500ms 12 1m"},
+		}
+		h := http.Header{openHeader: members["video-1"], openMembersHeader: {members.Encode()}}
+		if hasParts {
+			h.Set(partsHeader, "1")
+		}
+		var l listing
+		now := time.Now()
+		l.update(h, hls.PlaylistContinuity{Segment: 4, Part: 200 * ms, Number: 21}, now)
+		_, got := l.end(now.Add(lastFrame), now.Add(lastKey))
+		if !maps.Equal(got.members, want) || got.number != want["video-3"] {
+			t.Errorf("%s: got %d and %v, want %v", name, got.number, got.members, want)
+		}
+	}
+	of := func(aligned, unaligned, audio int64) numbers {
+		return numbers{"video-1": aligned, "video-2": aligned, "video-3": unaligned, hls.AudioMember: audio}
+	}
+	f("all segments are open", false, 0, -time.Second, of(7, 20, 12))
+	f("players have parts of them", true, 0, -time.Second, of(8, 21, 13))
+	f("the audio has completed one", false, time.Second, -time.Second, of(7, 20, 13))
+	f("and another", false, 2900*ms, -time.Second, of(7, 21, 14))
+	f("the video has too", false, 3100*ms, 3000*ms, of(8, 21, 14))
+	f("its next one has no part yet", true, 3100*ms, 3000*ms, of(8, 22, 15))
+	f("it may have one", true, 3200*ms, 3000*ms, of(9, 22, 15))
 }
 
 // A packagingEdge is an upstream with one other edge, which has an older claim.
@@ -341,9 +378,9 @@ func TestStandInKeepsAPlaylistThatAllPlayersCanFollow(t *testing.T) {
 
 func TestPlaylistEndReachesAThirdEdge(t *testing.T) {
 	for _, hasParts := range []bool{false, true} {
-		h, want := http.Header{}, playlistEnd{position{7, time.Second}, hasParts}
+		h, want := http.Header{}, playlistEnd{position{7, time.Second}, hasParts, map[string]int64{"video-1": 5}}
 		want.addTo(h)
-		if got := parsePlaylistEnd(h); got != want {
+		if got := parsePlaylistEnd(h); !reflect.DeepEqual(got, want) {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
 	}
