@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -24,7 +25,7 @@ const (
 var onsets = regexp.MustCompile(`(black|silence)_end[:=] ?([0-9.]+)`)
 
 // beepDelay plays a stream of harness.PublishBeeps with its first audio track, and returns by how many seconds the
-// beeps follow the flashes.
+// beeps follow the flashes. That is a median: a pause of the machine becomes silence, whose end looks like a beep.
 func beepDelay(t *testing.T, url, codec string) float64 {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), proxytest.Timeout)
@@ -45,7 +46,13 @@ func beepDelay(t *testing.T, url, codec string) float64 {
 	if err != nil || len(flashes) < 3 || len(beeps) < 3 || !strings.Contains(string(out), "("+codec+" (native) ->") {
 		t.Fatalf("%s has no beeps in %s: %v\n%s", url, codec, err, out)
 	}
-	return math.Remainder(beeps[len(beeps)-2]-flashes[len(flashes)-2], 1) // the last may be the end of the input
+	t.Logf("%s: flashes at %v, beeps at %v", url, flashes, beeps)
+	var delays []float64
+	for _, at := range beeps[:len(beeps)-1] { // the last of each may be the end of the input
+		delays = append(delays, math.Remainder(at-flashes[len(flashes)-2], 1))
+	}
+	slices.Sort(delays)
+	return delays[len(delays)/2]
 }
 
 func wantLipSync(t *testing.T, url string, source float64) {
