@@ -101,6 +101,8 @@ type OpenSegment struct {
 	// OpenedAt is when its first frame has arrived, and DueAt from when a keyframe ends it. The same goes for the later
 	// segments, at intervals of two seconds.
 	OpenedAt, DueAt time.Time
+	GOP             time.Duration // the shorter of the last two
+	MayEndInGOP     bool          // that is too long for a segment
 }
 
 // OpenSegment returns the zero value without a playlist, or while that gets no media.
@@ -109,7 +111,10 @@ func (m *Muxer) OpenSegment() OpenSegment {
 	if s.openedAt.IsZero() {
 		return OpenSegment{}
 	}
-	return OpenSegment{Number: s.open().number, Start: s.open().start, OpenedAt: s.openedAt, DueAt: s.dueAt}
+	return OpenSegment{
+		Number: s.open().number, Start: s.open().start, OpenedAt: s.openedAt, DueAt: s.dueAt,
+		GOP: s.gop, MayEndInGOP: s.gop > m.longestSegment(),
+	}
 }
 
 // startWith builds the first segments. The open one starts at all[edge].

@@ -36,7 +36,8 @@ type playlistSnapshot struct {
 	hidesOpen  bool          // see forFirstLoad
 	shortCut   *shortCut     // of the last complete segment; may be nil
 
-	openedAt, dueAt time.Time // see OpenSegment
+	openedAt, dueAt time.Time     // see OpenSegment
+	gop             time.Duration // likewise
 }
 
 func (s *playlistSnapshot) open() *segment         { return &s.segments[len(s.segments)-1] }
@@ -77,6 +78,7 @@ func (m *Muxer) publish() {
 	if !m.isSealed && !m.isResuming && !m.isPaused && !s.open().isGap {
 		zero := m.clock.Estimate()
 		s.openedAt, s.dueAt = zero.Add(s.open().start), zero.Add(m.cellEnd)
+		s.gop = min(m.gops[0], m.gops[1])
 	}
 	m.current.Store(s)
 	close(old.next)

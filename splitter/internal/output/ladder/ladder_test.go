@@ -1066,6 +1066,22 @@ func TestStandInContinuesTheNumbersOfEachPlaylist(t *testing.T) {
 	})
 }
 
+func TestOpenSegmentShowsAGOPThatIsCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newStudio(t, false, &encoder{gop: 50}, &encoder{gop: 100})
+		s.stop()
+		terms := hls.PlaylistContinuity{Part: 200 * time.Millisecond, Segment: 2}
+		s.start(hls.NewLadder(hls.Options{Terms: terms}), 0)
+		s.play(20 * time.Second)
+		for name, gop := range map[string]time.Duration{"video-1": 2 * time.Second, "video-2": 4 * time.Second} {
+			open := s.hls.Member(name, 0).OpenSegment()
+			if open.GOP.Round(frameInterval) != gop || open.MayEndInGOP != (name == "video-2") {
+				t.Errorf("%s has %+v", name, open)
+			}
+		}
+	})
+}
+
 func TestSuccessorWithoutFramesCompletesTheOpenSegment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		first, second := &encoder{gop: 50, hasAudio: true}, &encoder{gop: 50}

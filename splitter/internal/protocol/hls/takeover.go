@@ -26,6 +26,9 @@ const (
 	// partsHeader accompanies openHeader and unlistedHeader while players load parts. They have nearly all frames of the
 	// open segment.
 	partsHeader = "Weir-Parts"
+	// anyCutHeader accompanies openHeader if the stream's keyframes do not show where its segments end: they are too far
+	// apart, or differ among the renditions.
+	anyCutHeader = "Weir-Any-Cut"
 	// unlistedHeader, in a request, has the sender's handoverState.unlisted.
 	unlistedHeader = "Weir-Unlisted"
 	// unlistedMembersHeader has playlistEnd.members as a URL query.
@@ -114,6 +117,7 @@ type listing struct {
 	open         position
 	target, part time.Duration
 	hasParts     bool               // see partsHeader
+	cutsAnywhere bool               // see anyCutHeader
 	members      map[string]listing // see openMembersHeader
 	lead         int64              // how far the numbers of a ladder's other muxers seem to be ahead of that of open
 }
@@ -121,7 +125,10 @@ type listing struct {
 func (l *listing) update(h http.Header, state hls.PlaylistContinuity, now time.Time) {
 	*l = listing{hasResponded: true, seen: max(l.seen, state.Number), hasParts: h.Get(partsHeader) != "", lead: l.lead}
 	l.target = max(time.Duration(state.Segment)*time.Second, gridInterval)
-	l.part = state.Part
+	l.part, l.cutsAnywhere = state.Part, h.Get(anyCutHeader) != ""
+	if l.cutsAnywhere {
+		l.target = gridInterval
+	}
 	l.parseOpen(h.Get(openHeader), now)
 	if l.open.number > 0 && now.Sub(l.start) >= maxMemberDelay {
 		l.lead = max(state.Number-1-l.open.number, 0)
@@ -168,6 +175,9 @@ func (l listing) endsAtSegment() bool { return !l.start.IsZero() && !l.hasParts 
 func (l listing) end(lastFrame, lastKey time.Time) (cutoff time.Time, unlisted playlistEnd) {
 	if l.start.IsZero() {
 		return lastFrame, playlistEnd{}
+	}
+	if l.cutsAnywhere {
+		lastKey = time.Time{}
 	}
 	cutoff = l.endOfSegments(lastFrame, lastKey)
 	age := lastFrame.Sub(cutoff) - marginBefore(lastKey) // of the open segment, which at first has no part
@@ -235,6 +245,9 @@ func marginBefore(lastKey time.Time) time.Duration {
 
 // stillOpen returns the number of the open segment, or 0 if the edge may have completed it; see end.
 func (l listing) stillOpen(lastFrame, lastKey time.Time) int64 {
+	if l.cutsAnywhere {
+		lastKey = time.Time{}
+	}
 	if l.start.IsZero() || l.endOfSegments(lastFrame, lastKey).After(l.start) {
 		return 0
 	}
@@ -256,8 +269,8 @@ func isPart(name string) bool { return strings.Contains(name, "_part") }
 
 func (o *feedOutput) hasPartPlayers() bool { return time.Since(o.lastPart.Load()) < partTTL }
 
-// describeOpenSegment sets openHeader, openMembersHeader and partsHeader. For a ladder, openHeader describes the first
-// video rendition that delivers.
+// describeOpenSegment sets openHeader and those that accompany it. For a ladder, openHeader describes the first video
+// rendition that delivers.
 func (o *feedOutput) describeOpenSegment(h http.Header) {
 	local := o.localBackend()
 	if local == nil {
@@ -267,21 +280,35 @@ func (o *feedOutput) describeOpenSegment(h http.Header) {
 		h.Set(partsHeader, "1")
 	}
 	members := url.Values{}
+	var video []hls.OpenSegment
 	for _, muxer := range local.muxers() {
 		open := muxer.OpenSegment()
 		if open.OpenedAt.IsZero() {
 			continue
 		}
-		text := formatOpen(open)
 		if muxer.Ladder() != nil {
-			members.Set(muxer.Name(), text)
+			members.Set(muxer.Name(), formatOpen(open))
 		}
-		if muxer.Name() != hls.AudioMember && h.Get(openHeader) == "" {
-			h.Set(openHeader, text)
+		if muxer.Name() != hls.AudioMember {
+			video = append(video, open)
 		}
 	}
+	describeVideo(h, video)
 	if len(members) > 0 {
 		h.Set(openMembersHeader, members.Encode())
+	}
+}
+
+// describeVideo sets openHeader and anyCutHeader, given the open segments of all muxers but a ladder's audio.
+func describeVideo(h http.Header, all []hls.OpenSegment) {
+	if len(all) == 0 {
+		return
+	}
+	h.Set(openHeader, formatOpen(all[0]))
+	for _, s := range all {
+		if s.MayEndInGOP || (s.GOP-all[0].GOP).Abs() > keyframeMargin {
+			h.Set(anyCutHeader, "1")
+		}
 	}
 }
 

@@ -109,6 +109,27 @@ func TestColdStartContinuesEachPlaylistOfALadder(t *testing.T) {
 	f("it may have one", true, 3200*ms, 3000*ms, of(9, 22, 15))
 }
 
+// The open segment has begun 3 s ago, with the last keyframe that this edge has had.
+func TestColdStartCountsSegmentsThatEndWithoutAKeyframe(t *testing.T) {
+	f := func(name string, want int64, all ...hls.OpenSegment) {
+		t.Helper()
+		now := time.Now()
+		all[0].Number, all[0].OpenedAt, all[0].DueAt = 7, now.Add(-3*time.Second), now.Add(-time.Second)
+		h := http.Header{}
+		describeVideo(h, all)
+		var l listing
+		l.update(h, hls.PlaylistContinuity{Segment: 4}, now)
+		_, got := l.end(now, all[0].OpenedAt)
+		if isOpen := l.stillOpen(now, all[0].OpenedAt) == 7; got.number != want || isOpen != (want == 7) {
+			t.Errorf("%s: the first number is %d, want %d; the segment is open: %t", name, got.number, want, isOpen)
+		}
+	}
+	long := hls.OpenSegment{GOP: 4 * time.Second}
+	f("equal GOPs", 7, long, long)
+	f("another rendition has a shorter one", 8, long, hls.OpenSegment{GOP: 2 * time.Second})
+	f("it is longer than a segment", 8, hls.OpenSegment{GOP: 6 * time.Second, MayEndInGOP: true})
+}
+
 // A packagingEdge is an upstream with one other edge, which has an older claim.
 type packagingEdge struct {
 	standInUpstream
