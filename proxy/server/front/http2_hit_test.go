@@ -159,10 +159,14 @@ func TestDeferredHits(t *testing.T) {
 		d, client := startHTTP2(t, e)
 		res, err := client.Get("https://edge/a")
 		proxytest.Must(t, err)
-		if body, _ := io.ReadAll(res.Body); string(body) != "waited" || e.done.Load() != 1 || d.gate.Count().Checks != 1 {
+		body, _ := io.ReadAll(res.Body)
+		synctest.Wait() // Done follows the response
+		if string(body) != "waited" || e.done.Load() != 1 || d.gate.Count().Checks != 1 {
 			t.Errorf("HTTP/2: %q, %d calls of Done, %+v", body, e.done.Load(), d.gate.Count())
 		}
-		if got := d.exchange(t, get, get, get); strings.Count(got, "waited") != 2 || e.done.Load() != 3 {
+		got := d.exchange(t, get, get, get)
+		synctest.Wait()
+		if strings.Count(got, "waited") != 2 || e.done.Load() != 3 {
 			t.Errorf("HTTP/1.1: %q, %d calls of Done", got, e.done.Load())
 		}
 	})
