@@ -81,10 +81,11 @@ func TestOutageIsNoSignOfAnExclusiveSource(t *testing.T) {
 				c := newSimCluster(t, 0)
 				camera := &pausingCamera{cluster: c}
 				c.origin.play = camera.play
-				survivor, first := c.add("survivor"), c.add("first")
-				survivor.watch(t, "/cam")
+				first := c.add("first")
+				first.watch(t, "/cam")
 				time.Sleep(3 * time.Second)
 				second := c.add("second")
+				second.watch(t, "/cam")
 				time.Sleep(2*time.Second + 330*time.Millisecond)
 				camera.pausedUntil.Store(time.Now().Add(outage))
 				c.update(func() { c.isCameraDown = refuses })
@@ -92,8 +93,7 @@ func TestOutageIsNoSignOfAnExclusiveSource(t *testing.T) {
 				first.shutDown()
 				time.Sleep(20 * time.Second)
 
-				viewer := survivor.watch(t, "/cam")
-				c.add("third")
+				viewer := c.add("third").watch(t, "/cam")
 				time.Sleep(2*time.Second + 330*time.Millisecond)
 				c.update(func() { c.overlaps = 0 })
 				second.shutDown()
